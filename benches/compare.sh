@@ -55,11 +55,11 @@ ask() {
   redis-benchmark -p "$1" -c "$2" -P "$3" -n "$4" -r "$keys" --csv "${@:5}" | tail -n 1 | cut -d'"' -f4
 }
 
-# PORT PIPELINE REQUESTS: the geometric mean of what redis-benchmark writes by default
-default_writes() {
-  redis-benchmark -p "$1" -t set,incr,lpush,rpush,lpop,rpop,sadd,hset,spop,zadd,zpopmin,mset \
-    -c 50 -P "$2" -n "$3" -r "$keys" --csv |
-    awk -F'"' 'NR > 1 { sum += log($4); n++ } END { print exp(sum / n) }'
+default_writes=(set incr lpush rpush lpop rpop sadd hset spop zadd zpopmin mset)
+
+# PORT PIPELINE REQUESTS COMMAND: requests per second, with the values that redis-benchmark has by default
+default_write() {
+  redis-benchmark -p "$1" -c 50 -P "$2" -n "$3" -t "$4" -r "$keys" --csv | tail -n 1 | cut -d'"' -f4
 }
 
 # ---- figures ----
@@ -71,13 +71,20 @@ print_row() { printf '| %s | %s | %s | %s | %s |\n' "$@"; }
 
 # WHAT TARGET: medians of what the row's `ours` and `theirs` print, in turns
 compare() {
-  local a b _
+  local _
+  rm -f "$dir"/rounds.*
   for _ in $(seq "$rounds"); do
-    ours >>"$dir/ours"
-    theirs >>"$dir/theirs"
+    ours >>"$dir/rounds.ours"
+    theirs >>"$dir/rounds.theirs"
   done
-  a=$(median <"$dir/ours")
-  b=$(median <"$dir/theirs")
+  print_medians "$1" "$2" rounds
+}
+
+# WHAT TARGET NAME: of the figures in NAME.ours and NAME.theirs
+print_medians() {
+  local a b
+  a=$(median <"$dir/$3.ours")
+  b=$(median <"$dir/$3.theirs")
   print_row "$1" "${a%.*}" "${b%.*}" "$(awk "BEGIN { printf \"%.2f\", $a / $b }")" "$2"
 }
 
@@ -97,28 +104,58 @@ one_node() {
   compare "$1" "$2"
 }
 
-# WHAT TARGET PIPELINE
+# TARGET_OF_MEAN TARGET_OF_EACH PIPELINE: what redis-benchmark writes by default
 writes() {
-  local args=("$3" "$(scaled $((50000 * $3)))")
+  local args=("$3" "$(scaled $((50000 * $3)))") command side _
   one_talus
   redis_node 0 "${always[@]}"
-  ours() { default_writes "$port" "${args[@]}"; }
-  theirs() { default_writes "$peer_port" "${args[@]}"; }
-  compare "$1" "$2"
+  for _ in $(seq "$rounds"); do
+    for command in "${default_writes[@]}"; do
+      default_write "$port" "${args[@]}" "$command" >>"$dir/$command.ours"
+      default_write "$peer_port" "${args[@]}" "$command" >>"$dir/$command.theirs"
+    done
+  done
+  for command in "${default_writes[@]}"; do
+    print_medians "${command^^} x $3, redis always" "$2" "$command"
+  done
+  for side in ours theirs; do
+    for command in "${default_writes[@]}"; do median <"$dir/$command.$side"; done |
+      awk '{ sum += log($1) } END { printf "%d\n", exp(sum / NR) }' >"$dir/mean.$side"
+  done
+  print_medians "their geometric mean x $3" "$1" mean
+  # What no server can beat: the client takes all of a core by then.
+  ours() { default_write $((peer_port + 10)) "${args[@]}" ping_mbulk; }
+  theirs() { default_write "$peer_port" "${args[@]}" lpush; }
+  redis_node 1 "${in_memory[@]}"
+  compare "the limit x $3: PING of redis, its LPUSH with always" –
 }
 
-# WHAT TARGET REQUESTS WORD...: a command on the collections that `large` and `small` make
-collection() {
-  local args=(50 1 "$(scaled "$3")" "${@:4}") at
+# REDIS_OPTION...: both servers, with the collections that `small` and `large` make
+with_collections() {
+  local at
   one_talus
-  redis_node 0 "${in_memory[@]}"
+  redis_node 0 "$@"
   for at in "$port" "$peer_port"; do
     small "$at"
     large "$at"
   done
+}
+
+# WHAT TARGET PIPELINE REQUESTS WORD...: one command on those
+collection() {
+  local args=(50 "$3" "$(scaled "$4")" "${@:5}")
   ours() { ask "$port" "${args[@]}"; }
   theirs() { ask "$peer_port" "${args[@]}"; }
   compare "$1" "$2"
+}
+
+# TARGET PIPELINE REQUESTS
+point_reads() {
+  collection "HGET x $2, redis in memory" "$@" hget hash field7
+  collection "HGETALL of 10 fields x $2, redis in memory" "$@" hgetall hash
+  collection "LINDEX x $2, redis in memory" "$@" lindex list 300
+  collection "SISMEMBER of $keys x $2, redis in memory" "$@" sismember set __rand_int__
+  collection "ZSCORE of $keys x $2, redis in memory" "$@" zscore sorted __rand_int__
 }
 
 # PORT: a hash of ten fields, a list of 600 elements
@@ -130,19 +167,26 @@ small() {
   { redis-cli -p "$1" hset hash $fields && redis-cli -p "$1" rpush list $elements; } >/dev/null
 }
 
-# PORT: a set and a sorted set with as many members as there are keys
+# PORT: a set, a sorted set and two HyperLogLogs with as many members as there are keys
 large() {
-  redis-benchmark -p "$1" -P 64 -n $((2 * keys)) -r "$keys" -q sadd set __rand_int__ >/dev/null
-  redis-benchmark -p "$1" -P 64 -n $((2 * keys)) -r "$keys" -q zadd sorted __rand_int__ __rand_int__ >/dev/null
+  build "$1" "$keys" 'sadd set' '&'
+  build "$1" "$keys" 'zadd sorted' '& &'
+  build "$1" "$keys" 'pfadd counted' '&'
+  build "$1" "$keys" 'pfadd others' 'other&'
 }
 
-# PORT COMMAND FORMAT: a key `big` of many elements; in the format of each, & stands for its number, as
+# PORT COUNT COMMAND_AND_KEY FORMAT: so many elements; in the format of each, & stands for its number, as
 # redis-benchmark writes it
 build() {
   # shellcheck disable=SC2046 # fifty dashes: as many elements a command
-  seq -f %012.0f 0 $((elements - 1)) | sed "s/.*/$3/" | paste -d ' ' $(printf -- '- %.0s' {1..50}) |
-    sed "s/^/$2 big /; s/ *$/\r/" | redis-cli -p "$1" --pipe >/dev/null
+  seq 1000000000000 $((1000000000000 + $2 - 1)) | cut -c 2- | sed "s/.*/$4/" |
+    paste -d ' ' $(printf -- '- %.0s' {1..50}) | sed "s/^/$3 /" >"$dir/commands"
+  built_from=$EPOCHREALTIME
+  redis-cli -p "$1" --pipe <"$dir/commands" >/dev/null
 }
+
+# BEGIN: seconds since then
+since() { awk "BEGIN { printf \"%.2f\n\", $EPOCHREALTIME - $1 }"; }
 
 # PORT WORD...: milliseconds until a line of the reply is there
 milliseconds() {
@@ -161,42 +205,82 @@ slowest() {
     awk -F'"' 'END { printf "%d", 1000 * $14 }'
 }
 
-# The slowest hundredth of SETs of others, every few seconds, for as long as a process lives
+# WHAT COMMAND...: prints what the command does, and the slowest hundredth of the SETs of ten others meanwhile,
+# in the worst of all times three seconds
 beside() {
-  local seconds=3
-  while kill -0 "$1" 2>/dev/null; do
-    load p99_us --mode redis-set --clients 10 --addresses "$talus" >>"$dir/beside"
-  done
+  local seconds=3 busy
+  "${@:2}" >"$dir/figures" &
+  busy=$!
+  while kill -0 "$busy" 2>/dev/null; do
+    load p99_us --mode redis-set --clients 10 --addresses "$talus"
+  done >"$dir/beside"
+  wait "$busy"
+  print_row "$1; p99 of others, µs" "$(<"$dir/figures"); $(sort -g "$dir/beside" | tail -n 1)" – – '<= 10000'
 }
 
-# TYPE COMMAND FORMAT FIND POP: a collection of millions, while others write
+# COMMAND FORMAT: thousands of elements a second
+build_big() {
+  build "$port" "$elements" "$1 big" "$2"
+  awk "BEGIN { printf \"%d\", $elements / 1000 / $(since "$built_from") }"
+}
+
+# FIND TAKE
+# shellcheck disable=SC2086 # many words
+find_and_take() { echo "$(slowest "$port" $1), $(slowest "$port" $2)"; }
+
+# REQUEST: seconds for a long reply, and by how many MiB the node has grown at most
+read_all() {
+  local begin=$EPOCHREALTIME before
+  echo 5 >"/proc/${pids[talus0]}/clear_refs"
+  before=$(memory)
+  exec 3<>"/dev/tcp/127.0.0.1/$port"
+  printf '%s\r\nQUIT\r\n' "$1" >&3
+  [ "$(wc -c <&3)" -gt "$elements" ]
+  echo "$(since "$begin"), $(awk "/VmHWM/ { printf \"%d\", \$2 / 1024 - $before }" "/proc/${pids[talus0]}/status")"
+}
+
+has_big() { [ "$(redis-cli -p "$1" exists big)" = 1 ]; }
+
+# Seconds until the second node has what the first one has
+follow() {
+  local begin=$EPOCHREALTIME
+  cluster snapshot >/dev/null
+  redis-cli -p $((port + 10)) replicaof 127.0.0.1 "$port" >/dev/null
+  await talus1 has_big $((port + 10))
+  since "$begin"
+}
+
+# TYPE COMMAND FORMAT FIND TAKE ALL: a collection of millions, while others write
 large_collection() {
-  local begin builder rate find pop delete
   one_talus
-  begin=$EPOCHREALTIME
-  build "$port" "$2" "$3" &
-  builder=$!
-  beside "$builder"
-  wait "$builder"
-  rate=$(awk "BEGIN { printf \"%d\", $elements / 1000 / ($EPOCHREALTIME - $begin) }")
-  # shellcheck disable=SC2086 # many words
-  find=$(slowest "$port" $4) pop=$(slowest "$port" $5)
-  delete=$(milliseconds "$port" del big)
-  print_row "$1 of $elements: built, k/s; to find one and to take one, p99, µs" "$rate, $find, $pop" – – –
-  print_row "$1 of $elements: DEL, ms" "$delete" – – '<= 5'
-  print_row "p99 of SET beside that, the worst of all times 3 s, µs" \
-    "$(sort -g "$dir/beside" | tail -n 1)" – – '<= 10000'
+  keys=100 fill redis-set "$talus"
+  beside "$1 of $elements: built, k/s" build_big "$2" "$3"
+  beside "$1: ${4%% *}, ${5%% *}, p99, µs" find_and_take "$4" "$5"
+  beside "$1: ${6%% *} of all, s, MiB more" read_all "$6"
+  restart >"$dir/figures"
+  print_row "$1: kill -9 to first read, s" "$(<"$dir/figures")" – – –
+  talus_node 1
+  await talus1 redis-cli -p $((port + 10)) ping
+  beside "$1: copied to a new node, s" follow
+  cluster digest >/dev/null
+  print_row "$1: DEL, ms" "$(milliseconds "$port" del big)" – – '<= 5'
 }
 
-# WHAT TARGET BUILD_ARGUMENT BUILD_FORMAT WORD...: changes all over a collection for which there is a tenth of
+# WHAT TARGET BUILD_COMMAND BUILD_FORMAT WORD...: changes all over a collection for which there is a tenth of
 # the memory that it takes
 random_changes() {
-  local figures
+  local end
+  one_talus
+  build "$port" "$elements" "$3 big" "$4"
+  kill "${pids[talus0]}" && wait "${pids[talus0]}"
   one_talus --set storage.memory_bytes=64mb
-  build "$port" "$3" "$4"
-  figures=$(redis-benchmark -p "$port" -c 50 -n "$(scaled $((12000 * 60 * minutes)))" -r "$elements" --csv \
-    "${@:5}" | awk -F'"' 'END { printf "%d, %d", $4, $16 }')
-  print_row "$1, 50 clients, and the slowest of all, ms" "$figures" – – "$2"
+  end=$((SECONDS + $(scaled 300)))
+  while [ "$SECONDS" -lt "$end" ]; do
+    redis-benchmark -p "$port" -c 50 -n 100000 -r "$elements" --csv "${@:5}" | tail -n 1
+  done >"$dir/figures"
+  print_row "$1, 50 clients: /s, /s of the slowest 100 000, the longest wait in ms" "$(awk -F'"' '
+    { time += 1 / $4; if (NR == 1 || $4 < least) least = $4; if ($16 > longest) longest = $16 }
+    END { printf "%d, %d, %d", NR / time, least, longest }' "$dir/figures")" – – "$2"
 }
 
 # WHAT MODE
@@ -222,7 +306,7 @@ restart() {
     kill -0 "${pids[talus0]}"
     value=$(redis-cli -p "$port" get key:000000000042 2>/dev/null) || sleep 0.01
   done
-  awk "BEGIN { printf \"%.2f\n\", $EPOCHREALTIME - $begin }"
+  since "$begin"
 }
 
 # Resident memory of the one node, in MiB.
@@ -231,7 +315,7 @@ memory() { awk '/VmRSS/ { printf "%.1f\n", $2 / 1024 }' "/proc/${pids[talus0]}/s
 # ---- rows ----
 
 all=(set-50 set-1 set-50x16 set-50x16-memory get-50 get-50x16 set-3 set-3x16 get-3
-  writes-50 writes-50x16 hget hgetall lindex lrange-100 lrange-600 sismember srandmember zscore zrank
+  writes-50 writes-50x16 reads-50 reads-50x16 pop-and-count
   large-hash large-list large-set large-sorted-set random-hset random-zadd cold-get cold-set disk-after-delete
   tail-get tail-set beside-keys-get beside-keys-set restart memory-idle memory-writes memory-limit
   memory-limit-3)
@@ -260,31 +344,51 @@ row_get-50x16() {
   one_node 'GET 50 x pipeline 16, redis in memory' 0.9 get 50 16 2000000 "${in_memory[@]}"
 }
 
-row_writes-50() { writes 'what redis-benchmark writes, 50 clients, redis appendfsync always' 1.2 1; }
-row_writes-50x16() { writes 'the same x pipeline 16, redis appendfsync always' 1.0 16; }
+row_writes-50() { writes 1.2 – 1; }
+row_writes-50x16() { writes 1.0 0.6 16; }
 
-row_hget() { collection 'HGET, redis in memory' 1.0 200000 hget hash field7; }
-row_hgetall() { collection 'HGETALL of 10 fields, redis in memory' 1.0 200000 hgetall hash; }
-row_lindex() { collection 'LINDEX, redis in memory' 1.0 200000 lindex list 300; }
-row_lrange-100() { collection 'LRANGE 100, redis in memory' 1.0 100000 lrange list 0 99; }
-row_lrange-600() { collection 'LRANGE 600, redis in memory' 1.0 50000 lrange list 0 599; }
-row_sismember() { collection 'SISMEMBER of 1 M, redis in memory' 1.0 200000 sismember set __rand_int__; }
-row_srandmember() { collection 'SRANDMEMBER of 1 M, redis in memory' 0.9 200000 srandmember set; }
-row_zscore() { collection 'ZSCORE of 1 M, redis in memory' 1.0 200000 zscore sorted __rand_int__; }
-row_zrank() { collection 'ZRANK of 1 M, redis in memory' 0.9 200000 zrank sorted __rand_int__; }
+row_reads-50() {
+  with_collections "${in_memory[@]}"
+  point_reads 1.0 1 100000
+  collection 'LRANGE 100, redis in memory' 1.0 1 50000 lrange list 0 99
+  collection 'LRANGE 300, redis in memory' 1.0 1 20000 lrange list 0 299
+  collection 'LRANGE 600, redis in memory' 1.0 1 10000 lrange list 0 599
+  collection "SRANDMEMBER of $keys, redis in memory" 0.9 1 100000 srandmember set
+  collection "ZRANK of $keys, redis in memory" 0.9 1 100000 zrank sorted __rand_int__
+  collection "ZRANGE by score, 10 of $keys, redis in memory" 0.9 1 100000 \
+    zrange sorted __rand_int__ +inf byscore limit 0 10
+  collection 'PFCOUNT, redis in memory' 0.9 1 100000 pfcount counted
+}
+
+row_reads-50x16() {
+  with_collections "${in_memory[@]}"
+  point_reads 0.9 16 500000
+}
+
+row_pop-and-count() {
+  with_collections "${always[@]}"
+  collection "SPOP of $keys, redis always" 0.9 1 50000 spop set
+  collection 'PFADD, redis always' 0.9 1 50000 pfadd counted new__rand_int__-__rand_int__
+  collection 'PFMERGE, redis always' 0.9 1 10000 pfmerge merged counted others
+}
 
 row_large-hash() {
-  large_collection hash hset 'field& value&' 'hget big field__rand_int__' 'hdel big field__rand_int__'
+  large_collection hash hset 'field& value&' 'HGET big field__rand_int__' 'HDEL big field__rand_int__' \
+    'HGETALL big'
 }
-row_large-list() { large_collection list rpush 'element&' "lindex big $((elements / 2))" 'lpop big'; }
-row_large-set() { large_collection set sadd 'member&' 'sismember big member__rand_int__' 'spop big'; }
+row_large-list() {
+  large_collection list rpush 'element&' "LINDEX big $((elements / 2))" 'LPOP big' 'LRANGE big 0 -1'
+}
+row_large-set() {
+  large_collection set sadd 'member&' 'SISMEMBER big member__rand_int__' 'SPOP big' 'SMEMBERS big'
+}
 row_large-sorted-set() {
-  large_collection 'sorted set' zadd '& member&' 'zrank big member__rand_int__' 'zpopmin big'
+  large_collection 'sorted set' zadd '& member&' 'ZRANK big member__rand_int__' 'ZPOPMIN big' 'ZRANGE big 0 -1'
 }
 
 row_random-hset() {
-  random_changes "HSET of random fields of $elements" '>= 15000, <= 100' hset 'field& value&' \
-    hset big field__rand_int__ value__rand_int__
+  random_changes "HSET of random fields of $elements" '>= 15000, <= 100' hset 'field& value&&&' \
+    hset big field__rand_int__ value__rand_int____rand_int____rand_int__
 }
 row_random-zadd() {
   random_changes "ZADD of random members of $elements" '>= 6000, <= 100' zadd '& member&' \
