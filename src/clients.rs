@@ -36,6 +36,7 @@ pub struct Client {
     /// See [`Client::note_memory`].
     memory: [AtomicUsize; 5],
     resp3: AtomicBool,
+    blocked: AtomicBool,
     /// How many channels, patterns and shard channels it has subscribed to.
     subscriptions: [AtomicUsize; 3],
     /// What it is sent without having asked for it.
@@ -67,6 +68,7 @@ impl Client {
             db: AtomicU32::new(0),
             queued: AtomicU32::new(0),
             memory: Default::default(),
+            blocked: AtomicBool::new(false),
             resp3: AtomicBool::new(false),
             subscriptions: Default::default(),
             mailbox: Mailbox::default(),
@@ -113,6 +115,16 @@ impl Client {
         for (place, bytes) in self.memory.iter().zip(bytes) {
             place.store(bytes, Ordering::Relaxed);
         }
+    }
+
+    /// Takes note of whether it waits for something, as with BLPOP.
+    pub fn note_blocked(&self, is_blocked: bool) {
+        self.blocked.store(is_blocked, Ordering::Relaxed);
+    }
+
+    /// Whether it does.
+    pub fn is_blocked(&self) -> bool {
+        self.blocked.load(Ordering::Relaxed)
     }
 
     /// Takes note of its protocol.
@@ -223,14 +235,16 @@ impl Client {
         )
     }
 
-    /// What CLIENT LIST calls flags: subscriber, in MULTI, or nothing of interest.
-    fn flags(&self) -> &'static str {
-        match (self.is_subscriber(), self.queued.load(Ordering::Relaxed) > 0) {
-            (true, true) => "Px",
-            (true, false) => "P",
-            (false, true) => "x",
-            (false, false) => "N",
-        }
+    /// What CLIENT LIST calls flags; `N` is that there are none.
+    fn flags(&self) -> String {
+        let all = [
+            ('P', self.is_subscriber()),
+            ('x', self.queued.load(Ordering::Relaxed) > 0),
+            ('b', self.is_blocked()),
+        ];
+        let flags: String =
+            all.iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag).collect();
+        if flags.is_empty() { "N".into() } else { flags }
     }
 
     fn command_name(&self) -> &'static str {

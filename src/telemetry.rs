@@ -145,7 +145,8 @@ group! {
         snapshots_received,
         /// Changes of leader seen
         leader_changes,
-        /// Messages of PUBLISH that another node was not sent, counted for each node
+        /// Messages of PUBLISH that another node was not sent, counted for each node, and changes of keys whose
+        /// events found no room
         messages_lost,
     }
 }

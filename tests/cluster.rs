@@ -1,6 +1,8 @@
 //! Clusters of real processes: kills, restarts, joins, removals; nothing acknowledged is lost.
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
+#[path = "cluster/blocking.rs"]
+mod blocking;
 #[path = "cluster/failover.rs"]
 mod failover;
 #[path = "cluster/heavy.rs"]

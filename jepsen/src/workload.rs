@@ -138,6 +138,13 @@ pub const ROWS: &[Row] = &[
         judges: |history, _| vec![check_queue::check(history)],
     },
     Row {
+        name: "blocking",
+        about: "the same queue, for which consumers wait with BLPOP",
+        on_etcd: false,
+        make: || Box::new(queue::Queue::blocking()),
+        judges: |history, _| vec![check_queue::check(history)],
+    },
+    Row {
         name: "lock",
         about: "SET NX PX with a fencing token: fenced writes keep their order",
         on_etcd: false,

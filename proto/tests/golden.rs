@@ -52,7 +52,13 @@ fn watch() -> log::Watch {
 }
 
 fn item() -> log::Item {
-    log::Item { db: 3, transaction: true, watches: vec![watch()], requests: vec![request()] }
+    log::Item {
+        db: 3,
+        transaction: true,
+        watches: vec![watch()],
+        requests: vec![request()],
+        waiter: 0,
+    }
 }
 
 fn origin() -> log::Origin {

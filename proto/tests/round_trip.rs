@@ -21,7 +21,8 @@ prop_compose! {
     ) -> log::Item {
         let watches = watches.into_iter().map(|(db, key, version)| log::Watch { db, key, version });
         let requests = requests.into_iter().map(|args| log::Request { args });
-        log::Item { db, transaction, watches: watches.collect(), requests: requests.collect() }
+        let (watches, requests) = (watches.collect(), requests.collect());
+        log::Item { db, transaction, watches, requests, waiter: db.into() }
     }
 }
 

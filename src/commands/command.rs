@@ -5,7 +5,7 @@
 //! row holds function pointers made from these traits, so nothing on it can contradict them.
 
 use bytes::Bytes;
-use resp::{Reply, ReplyError, ReplyWriter, Request};
+use resp::{Reply, ReplyError, ReplyWriter};
 use storage::{Txn, View};
 
 use super::hints::{Category, Group, Hints};
@@ -187,8 +187,10 @@ pub struct Command {
     pub subcommands: &'static [Command],
     /// The feature level that it came with; below, it does not exist.
     pub since_level: u32,
-    /// Takes out of a request what would let it wait.
-    pub at_once: Option<fn(&mut Request)>,
+    /// What its changes are called; see [`super::events`].
+    pub event: &'static str,
+    /// See [`super::Block`].
+    pub(super) wait: Option<fn(&mut Args<'_>) -> Option<super::Wait>>,
     hints: Hints,
     category: Option<Category>,
     extra_categories: &'static [Category],
@@ -207,7 +209,8 @@ impl Command {
             handler,
             subcommands: &[],
             since_level: storage::FIRST_LEVEL,
-            at_once: None,
+            event: name,
+            wait: None,
             hints: Hints::NONE,
             category: None,
             extra_categories: &[],
@@ -360,11 +363,6 @@ impl Command {
     /// May keep the client waiting.
     pub const fn blocking(self) -> Self {
         self.hint(Hints::BLOCKING)
-    }
-
-    /// May keep the client waiting if the request says so; `at_once` takes that out of it, for transactions.
-    pub const fn may_wait(self, at_once: fn(&mut Request)) -> Self {
-        Self { at_once: Some(at_once), ..self.blocking() }
     }
 
     /// Answered while the data is loaded and while it may be stale: it asks for none.

@@ -271,6 +271,11 @@ pub const RENAME_NEW: Keys = Keys(&[KeySpec::one(1, TAKES), KeySpec::one(2, CREA
 pub const READ_COUNTED: Keys = Keys(&[KeySpec::counted(1, READS)]);
 /// A number of keys and those keys, each returned or changed.
 pub const TAKE_COUNTED: Keys = Keys(&[KeySpec::counted(1, TAKES)]);
+/// The same behind another argument.
+pub const TAKE_COUNTED_SECOND: Keys = Keys(&[KeySpec::counted(2, TAKES)]);
+/// All arguments but the last are keys from which something may be taken.
+pub const TAKE_BUT_LAST: Keys =
+    Keys(&[KeySpec::new(TAKES, Begin::Word(1), Find::Range { last: -2, step: 1 })]);
 /// A key replaced, then a number of keys and those keys that it is made of.
 pub const COMBINE_COUNTED: Keys = Keys(&[KeySpec::one(1, REPLACES), KeySpec::counted(2, READS)]);
 /// A key replaced, then the keys it is made of.

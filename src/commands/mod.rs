@@ -24,11 +24,13 @@ use storage::{Txn, View};
 
 mod args;
 mod bitmaps;
+mod blocking;
 mod cluster;
 mod command;
 mod connection;
 mod elements;
 mod errors;
+mod events;
 mod geo;
 mod hashes;
 mod hints;
@@ -51,11 +53,14 @@ mod transactions;
 pub mod verbs;
 
 pub use args::Args;
+pub use blocking::{Block, Wait, Want, is_nothing};
 pub use command::{Arity, Command, Docs, Handler, Local, Parse, Read, Sample, Write};
 pub use errors::{Error, Result};
+pub use events::{Event, events};
 pub use hints::{Category, Group, Hints};
 pub use key_specs::{KeyFlags, KeySpec, Keys};
 pub use lookups::lookups;
+pub use streams::position;
 pub use table::{all, by_id, extend, feature_level, find, lookup, lookup_path, names, resolve};
 pub use verbs::{AdminVerb, SessionVerb};
 
@@ -74,6 +79,7 @@ pub const DATABASES: u32 = 16;
 pub fn run(txn: &mut Txn<'_>, request: &[Bytes]) -> Result<Reply> {
     let command = table::resolve_at(txn.level(), request)?;
     let args = &mut Args::new(command, request);
+    txn.begin_event(command.event);
     let reply = match command.handler {
         Handler::Write { apply, .. } => apply(txn, args),
         Handler::Read { read, .. } => read(&txn.view(), args),

@@ -12,6 +12,7 @@
 pub mod address;
 pub mod check;
 mod clients;
+mod events;
 pub mod files;
 mod groups;
 pub mod live;
@@ -28,6 +29,7 @@ mod tests;
 pub mod value;
 
 pub use address::{Advertised, Binding};
+pub use events::EventClasses;
 pub use live::{Live, SetError, matching};
 pub use load::{Loaded, Origin, Sources};
 pub use memory::Memory;

@@ -29,7 +29,6 @@ pub const CONSTANTS: &[(&str, &str)] = &[
     ("maxmemory", "0"),
     ("maxmemory-policy", "noeviction"),
     ("no-appendfsync-on-rewrite", "no"),
-    ("notify-keyspace-events", ""),
     ("replica-read-only", "yes"),
     ("replica-serve-stale-data", "no"),
     ("save", ""),

@@ -3,6 +3,7 @@
 //! The file, the environment, the command line, `CONFIG GET/SET/REWRITE`, `conf/talus.toml` and
 //! `talus config show` are all read off these rows. Adding a setting = adding a row.
 
+use super::EventClasses;
 use super::value::{Bytes, Level, Listen, LogFormat, Millis, OutputLimits, Seconds, Value, Words};
 use std::fmt;
 
@@ -206,6 +207,9 @@ settings! {
         /// many seconds the soft one may be exceeded; 0 is no limit. A client above is disconnected.
         /// That of `pubsub` is for messages of channels.
         output_limits: OutputLimits = "normal 0 0 0 replica 256mb 64mb 60 pubsub 32mb 8mb 60" .redis("client-output-buffer-limit").live();
+        /// Which changes of keys are published to the subscribers at this node, whichever node
+        /// made them, in Redis's letters: `KEA` is nearly all, empty is none.
+        keyspace_events: EventClasses = "" .redis("notify-keyspace-events").live();
         /// Databases for SELECT. Equal on all nodes.
         databases: u32 = "16" .redis("databases").within(1, 16384);
         /// Password of the default user; empty is none.

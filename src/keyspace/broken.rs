@@ -72,5 +72,5 @@ fn change(
         action(&mut txn, &key).map_err(fault)?;
     }
     let applied = store.applied().unwrap_or_default();
-    store.commit(txn, applied).map_err(fault)
+    store.commit(txn, applied).map(drop).map_err(fault)
 }

@@ -14,6 +14,7 @@
 mod broken;
 mod budget;
 pub mod level;
+mod observer;
 mod sessions;
 #[cfg(test)]
 mod tests;
@@ -33,6 +34,7 @@ use storage::{Options, Shared, Store, Txn, View};
 
 use crate::commands;
 use budget::{Budget, Hurry};
+pub use observer::{Attempt, Observer};
 use sessions::{Admission, Sessions};
 
 /// What became of one batch of an entry.
@@ -59,6 +61,9 @@ pub struct Keyspace {
     current: Current,
     sessions: Sessions,
     home: Home,
+    observer: Option<Arc<dyn Observer>>,
+    /// Those of the entries that are being applied.
+    attempts: Vec<Attempt>,
 }
 
 /// Where the stores of a shard live, and how they are opened.
@@ -175,7 +180,13 @@ impl Keyspace {
     pub fn open(home: Home) -> io::Result<Self> {
         let store = home.open()?;
         let sessions = Sessions::load(&store)?;
-        Ok(Self { current: Arc::new(ArcSwap::new(store)), sessions, home })
+        let current = Arc::new(ArcSwap::new(store));
+        Ok(Self { current, sessions, home, observer: None, attempts: Vec::new() })
+    }
+
+    /// Tells somebody of all that is applied from now on.
+    pub fn observed_by(self, observer: Arc<dyn Observer>) -> Self {
+        Self { observer: Some(observer), ..self }
     }
 
     /// The store that readers use.
@@ -194,6 +205,7 @@ impl Keyspace {
         let store = self.current.load_full();
         let (mut txn, mut spent) = (store.begin(), 0.0);
         let mut outcomes = Vec::with_capacity(entries.len());
+        self.attempts.clear();
         for entry in entries {
             match self.apply_entry(&mut txn, entry, hurry) {
                 Ok((outcome, part)) => {
@@ -207,7 +219,10 @@ impl Keyspace {
                 break;
             }
         }
-        store.commit(txn, records(outcomes.len())).map_err(fault)?;
+        let touched = store.commit(txn, records(outcomes.len())).map_err(fault)?;
+        if let Some(observer) = &self.observer {
+            observer.applied(&store, touched, std::mem::take(&mut self.attempts));
+        }
         Ok(Some(outcomes))
     }
 
@@ -246,7 +261,7 @@ impl Keyspace {
         items_before: u64,
     ) -> io::Result<BatchOutcome> {
         let Some(origin) = &batch.origin else {
-            return apply_items(txn, &batch.items, budget, items_before).map(BatchOutcome::Applied);
+            return self.apply_items(txn, batch, budget, items_before).map(BatchOutcome::Applied);
         };
         match self.sessions.admit(txn, origin)? {
             Admission::Fresh => {}
@@ -255,9 +270,30 @@ impl Keyspace {
             Admission::Forgotten => return Ok(BatchOutcome::Forgotten),
             Admission::Gap => return Ok(BatchOutcome::Gap),
         }
-        let replies = apply_items(txn, &batch.items, budget, items_before)?;
+        let replies = self.apply_items(txn, batch, budget, items_before)?;
         self.sessions.remember(txn, origin, &replies);
         Ok(BatchOutcome::Applied(replies))
+    }
+
+    fn apply_items(
+        &mut self,
+        txn: &mut Txn<'_>,
+        batch: &Batch,
+        budget: &mut Budget,
+        before: u64,
+    ) -> io::Result<Vec<Reply>> {
+        let mut replies = Vec::with_capacity(batch.items.len());
+        for (number, item) in batch.items.iter().enumerate() {
+            txn.item(before + number as u64);
+            let first_change = txn.touched().changes().len();
+            let reply = apply_item(txn, item, budget).map_err(fault)?;
+            if let Some(origin) = batch.origin.filter(|_| item.waiter != 0) {
+                let changes = first_change..txn.touched().changes().len();
+                self.attempts.push(Attempt::new(origin, item, &reply, changes));
+            }
+            replies.push(reply);
+        }
+        Ok(replies)
     }
 }
 
@@ -277,20 +313,6 @@ pub fn encode_replies(replies: &[Reply]) -> Bytes {
         resp::encode(reply, Protocol::Node, &mut out);
     }
     out.freeze()
-}
-
-fn apply_items(
-    txn: &mut Txn<'_>,
-    items: &[Item],
-    budget: &mut Budget,
-    before: u64,
-) -> io::Result<Vec<Reply>> {
-    let mut replies = Vec::with_capacity(items.len());
-    for (number, item) in items.iter().enumerate() {
-        txn.item(before + number as u64);
-        replies.push(apply_item(txn, item, budget).map_err(fault)?);
-    }
-    Ok(replies)
 }
 
 fn apply_item(
@@ -438,6 +460,7 @@ impl StateMachine for Keyspace {
         self.sessions = Sessions::load(&store)?;
         // Readers may hold the old store a moment longer; RocksDB needs its files until it is closed.
         self.current.swap(store).discard();
+        self.observer.iter().for_each(|observer| observer.replaced());
         Ok(())
     }
 }

@@ -93,11 +93,13 @@ async fn serve(live: Live, original_is_gone: bool) -> Result<(), Failure> {
     let (control, requests) = Control::channel();
     let parts = Parts::start(live.clone(), Arc::clone(&telemetry), data, sockets.rpc)?;
     let replica = parts.open_life(original_is_gone).await?;
-    let threads = parts.threads.clone();
-    let server = Server::new(live.clone(), telemetry, replica, threads, control.clone());
+    let (threads, observers) = (parts.threads.clone(), Arc::clone(&parts.observers));
+    let server = Server::new(live.clone(), telemetry, replica, observers, threads, control.clone());
     let server = Arc::new(server);
     server.telemetry.add_source(samples::source(&server));
     parts.serve_nodes(&server);
+    tokio::spawn(server::publish_events(Arc::clone(&server)));
+    tokio::spawn(server::watch_waiters(Arc::clone(&server)));
     tokio::spawn(sweep::run(Arc::clone(&server)));
     tokio::spawn(level::run(Arc::clone(&server)));
     tokio::spawn(status::observe(Arc::clone(&server)));

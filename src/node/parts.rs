@@ -23,9 +23,9 @@ use crate::cli::Failure;
 use crate::clock::{LogClock, wall_clock_ms};
 use crate::config::{Config, Live};
 use crate::identity::{DataDir, Identity, Life};
-use crate::keyspace::{Current, Home, Keyspace};
+use crate::keyspace::{Current, Home, Keyspace, Observer};
 use crate::router::{Broadcast, PackerLimits, Router, RouterContext, RouterLimits};
-use crate::server::{Replica, Server};
+use crate::server::{Observers, Replica, Server};
 use crate::telemetry::Metrics;
 use crate::threads::Threads;
 
@@ -45,6 +45,7 @@ pub(super) struct Parts {
     /// somebody waits for. See [`crate::threads`].
     raft_runtime: Option<Runtime>,
     pub(super) threads: Threads,
+    pub(super) observers: Arc<Observers>,
 }
 
 impl Drop for Parts {
@@ -80,6 +81,7 @@ impl Parts {
         let threads = Threads::new(Handle::current(), runtime.handle().clone());
         let shared = Shared::new(live.data_bytes() as usize);
         Ok(Self {
+            observers: Arc::new(Observers::new(live.clone(), Arc::clone(&telemetry))),
             live,
             telemetry,
             data,
@@ -180,7 +182,7 @@ impl Parts {
             rpc: self.own_node(false).rpc,
             speakers,
             dir: life.shard_dir(),
-            machine: keyspace,
+            machine: keyspace.observed_by(self.observers.clone()),
             log: wal.shard(SHARD, None),
             peers: self.peers.clone(),
             options: raft_options(&config),
@@ -349,6 +351,7 @@ impl Parts {
             // start finds the one that CURRENT names.
             Err(reason) => crate::fault::fatal(&reason),
         }
+        self.observers.replaced();
     }
 
     /// Ends a replica's part in its cluster; its files can be moved then.

@@ -1,7 +1,9 @@
 //! One connection: read, decide, carry out, write.
 
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,6 +12,7 @@ use resp::{Decoder, Protocol, ProtocolError, Reply, Request};
 use tokio::net::TcpStream;
 use tokio::task::coop;
 
+use super::blocking::keys_of;
 use super::limits::{
     FREE_BYTES, RUN_BYTES_MAX, RUN_COMMANDS_MAX, RUN_TIME_MAX, RUN_WORDS_MAX, RUN_WORDS_MIN,
     WRITE_BYTES,
@@ -286,7 +289,7 @@ impl Connection {
             Plan::Write(..)
                 | Plan::Exec(Exec { writes: true, .. })
                 | Plan::Admin(AdminVerb::Publish { .. })
-        );
+        ) || matches!(&plan, Plan::Block(query, _) if query.command.is_write());
         if self.server.pause.holds(writes) {
             self.flush().await?;
             tokio::select! {
@@ -297,6 +300,10 @@ impl Connection {
         match plan {
             Plan::Write(command, item) => self.join_writes(command, item).await?,
             Plan::Read(query) => self.join_reads(query).await?,
+            Plan::Block(query, wait) => {
+                self.flush().await?;
+                Box::pin(self.block(query, wait)).await?;
+            }
             Plan::Reply(reply) => {
                 self.flush().await?;
                 self.reply(&reply);
@@ -328,21 +335,39 @@ impl Connection {
             }
             Plan::Admin(verb) => {
                 self.flush().await?;
-                let reply = Box::pin(admin::carry_out(&self.server, &self.client, verb)).await;
+                let reply = Box::pin(self.ask_node(verb)).await?;
                 self.reply_at_length(reply).await?;
             }
         }
         Ok(())
     }
 
+    async fn ask_node(&mut self, verb: AdminVerb) -> io::Result<Reply> {
+        let blocks = matches!(verb, AdminVerb::Wait { .. } | AdminVerb::WaitAof { .. });
+        let mut reply = pin!(admin::carry_out(&self.server, &self.client, verb));
+        match futures::poll!(&mut reply) {
+            Poll::Ready(reply) => Ok(reply),
+            Poll::Pending if blocks => self.wire.while_connected(reply).await,
+            Poll::Pending => Ok(reply.await),
+        }
+    }
+
     async fn join_writes(&mut self, command: &'static Command, item: Item) -> io::Result<()> {
-        if !matches!(self.run, Run::Writes(_)) {
+        if !matches!(&self.run, Run::Writes(writes) if !self.would_overtake(writes, command, &item))
+        {
             self.flush().await?;
             self.run = Run::Writes(Writes::default());
         }
         let Run::Writes(writes) = &mut self.run else { return Ok(()) };
         writes.push(command, item);
         if writes.is_full(self.run_words_max) { self.flush().await } else { Ok(()) }
+    }
+
+    /// Whether a write might take what those before it have brought for a client that waits.
+    fn would_overtake(&self, before: &Writes, command: &Command, item: &Item) -> bool {
+        let waiters = &self.server.observers.waiters;
+        let is_another = before.commands.last().is_some_and(|last| last.id != command.id);
+        is_another && waiters.has_any() && waiters.want_any(&keys_of(std::slice::from_ref(item)))
     }
 
     async fn join_reads(&mut self, query: Query) -> io::Result<()> {
@@ -392,12 +417,11 @@ impl Connection {
     /// Hands writes over to the log, and waits for their replies.
     pub(super) async fn write(&mut self, items: &[Item]) -> Vec<Reply> {
         let replica = self.server.replica.load_full();
-        match replica.serves().and_then(|()| replica.router.submit(items)) {
-            Ok(answer) => answer
-                .await
-                .unwrap_or_else(|_| vec![Reply::Error(crate::router::uncertain()); items.len()]),
-            Err(error) => vec![Reply::Error(error); items.len()],
+        let replies = replica.write(items).await;
+        if self.server.observers.waiters.has_any() {
+            Box::pin(self.yield_to_waiters(&replica, items)).await;
         }
+        replies
     }
 
     async fn read_run(&mut self, queries: &[Query], protocol: Protocol) -> io::Result<()> {

@@ -11,15 +11,18 @@
 
 mod admin;
 mod barred;
+mod blocking;
 mod budget;
 mod connection;
 mod control;
+mod events;
 mod exec;
 mod limits;
 mod listener;
 mod long;
 mod long_reads;
 mod look;
+mod observers;
 mod pause;
 mod pubsub;
 mod pushes;
@@ -27,6 +30,7 @@ mod reads;
 mod replica;
 mod shortage;
 mod subscriber;
+mod waiters;
 mod wire;
 
 use std::sync::Arc;
@@ -47,12 +51,15 @@ pub use admin::{Blocked, MemoryMarks, Saves, SlowLog};
 pub use barred::Barred;
 pub use budget::Budget;
 pub use control::{Control, Request};
+pub use events::publish_events;
 pub use listener::{bind, serve};
 pub use long::LongWork;
+pub use observers::Observers;
 pub use pause::Pause;
 pub use pubsub::PubSub;
 pub use pushes::Pushes;
 pub use replica::{Digests, Replica};
+pub use waiters::watch_waiters;
 
 /// Everything the connections of a node share.
 pub struct Server {
@@ -86,6 +93,8 @@ pub struct Server {
     pub pubsub: PubSub,
     /// Connections that wait, and how they are woken.
     pub blocked: Blocked,
+    /// Who hears of what the log has changed.
+    pub observers: Arc<Observers>,
     /// Requests that took long.
     pub slowlog: SlowLog,
     /// Memory at the start and at its peak.
@@ -102,6 +111,7 @@ impl Server {
         config: Live,
         telemetry: Arc<Metrics>,
         replica: Replica,
+        observers: Arc<Observers>,
         threads: Threads,
         control: Control,
     ) -> Self {
@@ -124,6 +134,7 @@ impl Server {
             control,
             pause: Pause::default(),
             blocked: Blocked::default(),
+            observers,
             slowlog,
             memory: MemoryMarks::default(),
             saves: Saves::default(),

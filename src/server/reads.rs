@@ -179,17 +179,26 @@ pub async fn versions(replica: &Replica, db: u32, keys: &[Bytes]) -> Result<Vec<
     let mut versions = Vec::with_capacity(keys.len());
     // Each by itself: that some others have changed meanwhile is what EXEC will find.
     for key in keys {
-        let told = Looks::new(replica).until_told(db, Vec::new, |view| view.version(key)).await?;
-        let version = match told {
-            Some(version) => version,
-            None => {
-                push_time(replica).await?;
-                replica.current.load().view(db, LOG_TIME).version(key)
-            }
-        };
+        let version = of_key(replica, db, |view| view.version(key)).await?;
         versions.push(version.unwrap_or_else(|fault| crate::fault::fatal(&fault)));
     }
     Ok(versions)
+}
+
+/// Reads a few rows of one key.
+///
+/// # Errors
+/// When there is no leader with a quorum.
+pub async fn of_key<T>(
+    replica: &Replica,
+    db: u32,
+    read: impl Fn(&View<'_>) -> T,
+) -> Result<T, ReplyError> {
+    if let Some(told) = Looks::new(replica).until_told(db, Vec::new, |view| read(view)).await? {
+        return Ok(told);
+    }
+    push_time(replica).await?;
+    Ok(read(&replica.current.load().view(db, LOG_TIME)))
 }
 
 /// Waits until this node's state holds everything acknowledged before now.
@@ -249,7 +258,8 @@ fn count(server: &Server, Lookups { hits, misses }: Lookups) {
     server.telemetry.counters.keyspace_misses.add(misses);
 }
 
-fn answer_one(view: &View<'_>, query: &Query, seed: u64) -> Reply {
+/// The answer to a query, if the view is not cut short.
+pub fn answer_one(view: &View<'_>, query: &Query, seed: u64) -> Reply {
     let answer = query.command.answer(view, &query.request, seed);
     answer.unwrap_or_else(|error| reply_of(view, error))
 }

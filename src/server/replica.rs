@@ -118,12 +118,15 @@ impl Replica {
     /// Has the log carry out a request of the server itself.
     pub async fn carry_out(&self, args: Vec<Bytes>) -> Reply {
         let item = Item { requests: vec![Request { args }], ..Item::default() };
-        match self.serves().and_then(|()| self.router.submit(&[item])) {
-            Ok(answer) => {
-                let reply = answer.await.ok().and_then(|mut replies| replies.pop());
-                reply.unwrap_or_else(|| Reply::Error(crate::router::uncertain()))
-            }
-            Err(error) => Reply::Error(error),
+        self.write(&[item]).await.swap_remove(0)
+    }
+
+    /// Hands writes over to the log, at once. The future has a reply for each.
+    pub fn write(&self, items: &[Item]) -> impl Future<Output = Vec<Reply>> + use<> {
+        let (answer, count) = (self.serves().and_then(|()| self.router.submit(items)), items.len());
+        async move {
+            let replies = async { answer?.await.map_err(|_| crate::router::uncertain()) };
+            replies.await.unwrap_or_else(|error| vec![Reply::Error(error); count])
         }
     }
 

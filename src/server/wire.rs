@@ -10,6 +10,7 @@
 //!   them slowly only if others lack what is held for it.
 //! * What is pushed to the client is written between replies, never amid one.
 
+use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -145,6 +146,43 @@ impl Wire {
         }
     }
 
+    /// Waits for something on behalf of the client, who may be silent for as long. Meanwhile replies and pushes are
+    /// written, and requests are read: only so is it noticed that the client is gone.
+    ///
+    /// # Errors
+    /// When it is gone or was killed, or replies were not taken.
+    pub async fn while_connected<T>(&mut self, awaited: impl Future<Output = T>) -> io::Result<T> {
+        self.push().await?;
+        let since = now();
+        self.client.note_blocked(true);
+        let ended = tokio::select! {
+            biased;
+            Err(gone) = self.stay_connected() => Err(gone),
+            awaited = awaited => Ok(awaited),
+        };
+        self.client.note_blocked(false);
+        self.waited += since.elapsed();
+        let awaited = ended?;
+        self.finish_push().await?;
+        Ok(awaited)
+    }
+
+    async fn stay_connected(&mut self) -> io::Result<Infallible> {
+        self.input.reserve(READ_BYTES_MIN);
+        loop {
+            self.write_pushes()?;
+            match self.step(true, true).await? {
+                Step::Read(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
+                Step::Read(bytes) if self.read_ahead(bytes) => {}
+                Step::Read(_) => return Err(self.give_up("it sends too much while it waits")),
+                Step::Wrote(bytes) => self.wrote(bytes),
+                Step::Pushed => {}
+                Step::Killed => return Err(io::Error::other("killed")),
+                Step::Late => return Err(self.give_up("replies are not read")),
+            }
+        }
+    }
+
     /// Writes what has been pushed, as far as the client takes it at once. Of the rest only a part is held here.
     fn write_pushes(&mut self) -> io::Result<()> {
         if self.client.mailbox.has_some() {
@@ -213,10 +251,11 @@ impl Wire {
         let config = self.server.config.now();
         let soft = config.server.output_limits.normal.soft_s.duration();
         let silence = config.server.idle_timeout_s.duration();
-        // A subscriber has nothing to say.
-        let may_be_silent = silence.is_zero() || self.client.is_subscriber();
+        // A subscriber has nothing to say, nor has who waits.
+        let waits = self.client.is_blocked();
+        let may_be_silent = silence.is_zero() || self.client.is_subscriber() || waits;
         let silent = (!may_be_silent && self.stalled.is_none()).then(|| now() + silence);
-        let unfinished = (self.announced > 0).then(|| now() + STALL_MAX);
+        let unfinished = (self.announced > 0 && !waits).then(|| now() + STALL_MAX);
         let stalled = self.stalled.map(|since| since + STALL_MAX);
         let over_soft = self.over_soft.map(|since| since + soft);
         [silent, unfinished, stalled, over_soft].into_iter().flatten().min()

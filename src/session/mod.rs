@@ -15,7 +15,7 @@ use resp::{Protocol, Reply, ReplyError, Request};
 
 use crate::clients::Client;
 use crate::commands::verbs::{AdminVerb, Subscription};
-use crate::commands::{self, Args, Command, Handler};
+use crate::commands::{self, Args, Command, Handler, Wait};
 
 use transaction::Transaction;
 pub use transaction::{Exec, LocalStep};
@@ -29,6 +29,8 @@ pub enum Plan {
     Read(Query),
     /// Put into the log.
     Write(&'static Command, Item),
+    /// Read or write, as soon as there is something to answer.
+    Block(Query, Wait),
     /// Run a transaction.
     Exec(Exec),
     /// Note the versions of these keys.
@@ -230,6 +232,9 @@ impl Session {
     ) -> Result<Plan, ReplyError> {
         let args = &mut Args::new(command, &request);
         let planned = match command.handler {
+            _ if let Some(wait) = command.wait_of(&request) => {
+                Ok(Plan::Block(Query { command, request: request.clone(), db: self.db }, wait))
+            }
             Handler::Local(answer) if command.is_for_subscribers() && self.is_listening() => {
                 answer(args).map(pong)
             }
@@ -262,7 +267,7 @@ impl Session {
 
     fn item(&self, request: Request) -> Item {
         let requests = vec![LogRequest { args: request }];
-        Item { db: self.db, transaction: false, watches: Vec::new(), requests }
+        Item { db: self.db, requests, ..Item::default() }
     }
 
     /// Plans a step of a transaction that the log did not run.

@@ -98,11 +98,9 @@ impl Session {
     pub(super) fn queue(
         &mut self,
         command: &'static Command,
-        mut request: Request,
+        request: Request,
         bytes_max: usize,
     ) -> Result<Plan, ReplyError> {
-        // A transaction waits for nobody.
-        command.at_once.iter().for_each(|at_once| at_once(&mut request));
         if let Some(transaction) = &mut self.transaction {
             transaction.push(command, request, bytes_max)?;
         }
@@ -136,7 +134,7 @@ impl Session {
             requests.push(LogRequest { args: request });
         }
         if !requests.is_empty() || !watches.is_empty() {
-            exec.item = Some(Item { db: self.db, transaction: true, watches, requests });
+            exec.item = Some(Item { db: self.db, transaction: true, watches, requests, waiter: 0 });
         }
         Ok(Plan::Exec(exec))
     }

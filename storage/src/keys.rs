@@ -47,8 +47,9 @@ impl Txn<'_> {
         let target = self.find(self.db(), to)?;
         self.steps().spend(cost_in_row(&source))?;
         let header = Header { version: self.log_index(), ..entry.header };
-        self.put(&target, Entry { header, ..entry }, |out| out.extend_from_slice(behind(&source)));
-        self.detach(&mut source);
+        let value = behind(&source).to_vec();
+        self.as_event("rename_from", |txn| txn.detach(&mut source));
+        self.put(&target, Entry { header, ..entry }, |out| out.extend_from_slice(&value));
         Ok(true)
     }
 
@@ -58,8 +59,14 @@ impl Txn<'_> {
         if db == self.db() {
             return self.touch(key);
         }
-        let is_there = self.copy(key, key, db)?;
-        Ok(is_there && self.delete(key)?)
+        let (from, is_there) = (self.db(), self.as_event("", |txn| txn.copy(key, key, db))?);
+        if is_there {
+            self.as_event("move_from", |txn| txn.delete(key))?;
+            self.select(db);
+            self.add_event("move_to", key)?;
+            self.select(from);
+        }
+        Ok(is_there)
     }
 
     /// Copies a value, with its deadline, in place of what the other key holds. `false` if there
@@ -131,7 +138,7 @@ impl Txn<'_> {
         let has_keys = self.state.root.space(db).is_some_and(|space| space.keys() > 0);
         if has_keys && let Some(space) = self.state.root.remove(db) {
             self.state.dead_keys += space.keys();
-            self.state.emptied.push(db);
+            self.state.touched.emptied.push(db);
         }
     }
 
@@ -145,7 +152,7 @@ impl Txn<'_> {
     pub fn swap_db(&mut self, a: u32, b: u32) {
         if a != b {
             self.state.root.swap(a, b);
-            self.state.emptied.extend([a, b]);
+            self.state.touched.emptied.extend([a, b]);
         }
     }
 }

@@ -18,6 +18,7 @@ use crate::options::{Options, Shared};
 use crate::rocks::Rocks;
 use crate::row::Column;
 use crate::steps::RowInFile;
+use crate::touched::Touched;
 use crate::txn::Txn;
 use crate::view::View;
 use crate::{collect, drain};
@@ -101,13 +102,14 @@ impl Store {
 
     /// Publishes a transaction, with the record of what was applied. Views see it at once;
     /// RocksDB gets it no later than with the next drain. Waits if too much is waiting already.
-    pub fn commit(&self, txn: Txn<'_>, applied: Bytes) -> Result<()> {
+    /// Returns what it has changed.
+    pub fn commit(&self, txn: Txn<'_>, applied: Bytes) -> Result<Touched> {
         self.core.check()?;
         self.core.waits.store(txn.steps().waits(), Ordering::Relaxed);
         let Txn { mut overlay, state, published, .. } = txn;
         drop(published);
         Counters::add(&self.core.counters.commits, 1);
-        Counters::add(&self.core.counters.expired, state.expired.len() as u64);
+        Counters::add(&self.core.counters.expired, state.touched.expired().count() as u64);
         let dirty_bytes = {
             let mut published = self.core.published.write();
             overlay.publish(&mut published);
@@ -121,7 +123,8 @@ impl Store {
         MutexGuard::unlock_fair(overlay);
         raise_floor(&self.core, state.swept_to);
         Counters::add(&self.core.dead_keys, state.dead_keys);
-        self.core.after_commit(dirty_bytes)
+        self.core.after_commit(dirty_bytes)?;
+        Ok(state.touched)
     }
 
     /// Whether a commit now would not wait for a drain.

@@ -1,50 +1,117 @@
-//! Which keys a transaction changed: what waiters, WATCH, tracking and keyspace events live on.
+//! Which keys a transaction changed, and by what: what waiters and keyspace events live on.
+//!
+//! Invariants
+//! * Every change of a key is here, in the order in which it was made; what was taken back is not.
+//! * What one event does to a key in several steps is one change, from its first state to its last.
 
-use bytes::Bytes;
+use std::ops::Range;
 
-use crate::layout::{key_in, space_in};
-use crate::overlay::Overlay;
-use crate::root::Root;
-use crate::row::{Column, Row};
+use crate::header::{Header, Kind};
+
+/// The event by which a key is removed whose time has come.
+pub const EXPIRED: &str = "expired";
 
 /// What a transaction changed.
-#[derive(Default)]
+#[derive(Debug, Default, Clone)]
 pub struct Touched {
-    rows: Vec<(u32, Row)>,
-    /// Keys removed because they had expired; they are among [`Touched::keys`], too.
-    pub expired: Vec<(u32, Bytes)>,
+    changes: Vec<Change>,
+    /// Their keys, one behind the other.
+    keys: Vec<u8>,
+    /// The event that is going on.
+    event: &'static str,
+    /// Changes from this one on are its own.
+    begun: usize,
     /// Databases that were flushed or swapped: any of their keys may have changed.
     pub emptied: Vec<u32>,
 }
 
+/// What became of a key.
+#[derive(Debug, Clone)]
+pub struct Change {
+    /// The database of the key.
+    pub db: u32,
+    key: Range<usize>,
+    /// What happened, by the name that Redis gives it, such as `lpush`; empty where that tells nobody.
+    pub event: &'static str,
+    /// What it held, if it was there.
+    pub before: Option<Kind>,
+    /// What it holds, if it is there.
+    pub after: Option<Kind>,
+    /// See [`Header::size`]; 0 if it is not there.
+    pub size: u64,
+    /// Whether it has got a deadline, or another one.
+    pub has_new_deadline: bool,
+}
+
+/// A point to which changes can be taken back.
+#[derive(Clone, Copy)]
+pub(crate) struct Mark {
+    changes: usize,
+    keys: usize,
+    emptied: usize,
+}
+
 impl Touched {
-    pub(crate) fn new(
-        overlay: &Overlay,
-        root: &Root,
-        expired: &[(u32, Bytes)],
-        emptied: &[u32],
-    ) -> Self {
-        let changes = overlay.changes().iter().filter(|change| change.column == Column::Meta);
-        // A space may have died in this transaction; its database is among the emptied ones.
-        let rows = changes.filter_map(|change| {
-            let db = root.db_of(space_in(change.row.key()))?;
-            Some((db, change.row.clone()))
-        });
-        Self { rows: rows.collect(), expired: expired.to_vec(), emptied: emptied.to_vec() }
+    /// Each change with its key, in order.
+    pub fn changes(&self) -> impl ExactSizeIterator<Item = (&[u8], &Change)> {
+        self.changes.iter().map(|change| (&self.keys[change.key.clone()], change))
     }
 
-    /// Database and name of every changed key, each once, in the order of their first changes.
+    /// Database and name of the key of each change.
     pub fn keys(&self) -> impl Iterator<Item = (u32, &[u8])> {
-        self.rows.iter().map(|(db, row)| (*db, key_in(row.key())))
+        self.changes().map(|(key, change)| (change.db, key))
     }
 
-    /// How many keys were changed.
-    pub fn len(&self) -> usize {
-        self.rows.len()
+    /// The same of keys that were removed because they had expired.
+    pub fn expired(&self) -> impl Iterator<Item = (u32, &[u8])> {
+        let expired = self.changes().filter(|(_, change)| change.event == EXPIRED);
+        expired.map(|(key, change)| (change.db, key))
     }
 
-    /// Whether nothing was changed.
-    pub fn is_empty(&self) -> bool {
-        self.rows.is_empty() && self.emptied.is_empty()
+    /// Begins an event, and returns the one before.
+    pub(crate) fn begin(&mut self, event: &'static str) -> &'static str {
+        self.begun = self.changes.len();
+        std::mem::replace(&mut self.event, event)
+    }
+
+    /// Takes note of a change.
+    pub(crate) fn note(&mut self, db: u32, key: &[u8], old: Option<&Header>, new: Option<&Header>) {
+        let is_own = self.changes.len() > self.begun;
+        let is_same =
+            |last: &mut Change| is_own && last.db == db && &self.keys[last.key.clone()] == key;
+        let (key, before) = match self.changes.pop_if(is_same) {
+            Some(last) => (last.key, last.before),
+            None => (self.keep(key), old.map(|old| old.kind)),
+        };
+        let [was, is] = [old, new].map(|header| header.and_then(|header| header.deadline));
+        self.changes.push(Change {
+            db,
+            key,
+            event: self.event,
+            before,
+            after: new.map(|new| new.kind),
+            size: new.map_or(0, |new| new.size),
+            has_new_deadline: is.is_some() && is != was,
+        });
+    }
+
+    fn keep(&mut self, key: &[u8]) -> Range<usize> {
+        let start = self.keys.len();
+        self.keys.extend_from_slice(key);
+        start..self.keys.len()
+    }
+
+    /// How far it is. What is before stays as it is.
+    pub(crate) fn mark(&mut self) -> Mark {
+        self.begun = self.changes.len();
+        Mark { changes: self.changes.len(), keys: self.keys.len(), emptied: self.emptied.len() }
+    }
+
+    /// Forgets what came after a mark.
+    pub(crate) fn undo_to(&mut self, mark: Mark) {
+        self.changes.truncate(mark.changes);
+        self.keys.truncate(mark.keys);
+        self.emptied.truncate(mark.emptied);
+        self.begun = mark.changes;
     }
 }

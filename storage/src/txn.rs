@@ -20,13 +20,13 @@ use crate::collections::{Pages, whole_page};
 use crate::core::{Core, Published};
 use crate::error::Result;
 use crate::header::{Entry, Header};
-use crate::layout::{Home, RowKey};
+use crate::layout::{Home, RowKey, key_in};
 use crate::limits::{Limit, Limits};
 use crate::overlay::Overlay;
 use crate::root::{Root, Space};
 use crate::row::{Column, Row, hash};
 use crate::steps::{self, Steps};
-use crate::touched::Touched;
+use crate::touched::{EXPIRED, Mark, Touched};
 use crate::view::View;
 
 /// Randomness that is the same on every replica.
@@ -56,10 +56,7 @@ pub struct Txn<'s> {
 #[derive(Default)]
 pub(crate) struct State {
     pub root: Root,
-    /// Keys removed because they had expired.
-    pub expired: Vec<(u32, Bytes)>,
-    /// Databases that were flushed or swapped.
-    pub emptied: Vec<u32>,
+    pub touched: Touched,
     /// Keys in spaces that died.
     pub dead_keys: u64,
     /// The expiry index holds nothing before this any more.
@@ -69,10 +66,7 @@ pub(crate) struct State {
 /// A point of a transaction to which it can be taken back.
 pub struct Savepoint {
     root: Root,
-    /// How many keys had expired.
-    expired: usize,
-    /// How many databases were flushed or swapped.
-    emptied: usize,
+    touched: Mark,
     dead_keys: u64,
     swept_to: Option<Millis>,
     mark: usize,
@@ -82,6 +76,7 @@ pub struct Savepoint {
 
 /// What is under a key: nothing, or a header that has not expired.
 pub(crate) struct Found {
+    pub db: u32,
     pub space: u32,
     pub meta: RowKey,
     pub hash: u64,
@@ -229,9 +224,34 @@ impl<'s> Txn<'s> {
     }
 
     /// What the transaction has changed so far.
-    pub fn touched(&self) -> Touched {
-        let root = &self.state.root;
-        Touched::new(&self.overlay, root, &self.state.expired, &self.state.emptied)
+    pub fn touched(&self) -> &Touched {
+        &self.state.touched
+    }
+
+    /// Names the changes that follow: see [`crate::Change::event`]. A collection changes when its handle is dropped.
+    pub fn begin_event(&mut self, event: &'static str) {
+        self.state.touched.begin(event);
+    }
+
+    /// Names one thing more that has happened to a key which is there.
+    pub fn add_event(&mut self, event: &'static str, key: &[u8]) -> Result<()> {
+        let header = self.header(key)?;
+        self.as_event(event, |txn| {
+            txn.state.touched.note(txn.db, key, header.as_ref(), header.as_ref());
+        });
+        Ok(())
+    }
+
+    /// Makes changes that have a name of their own.
+    pub(crate) fn as_event<T>(
+        &mut self,
+        event: &'static str,
+        change: impl FnOnce(&mut Self) -> T,
+    ) -> T {
+        let before = self.state.touched.begin(event);
+        let changed = change(self);
+        self.state.touched.begin(before);
+        changed
     }
 
     /// A point to come back to. Savepoints nest; the changes since then take memory until the
@@ -240,11 +260,10 @@ impl<'s> Txn<'s> {
         let (mark, before) = self.overlay.begin_savepoint();
         let mut spaces = std::mem::take(&mut self.spare);
         spaces.clone_from(&self.state.root.spaces);
-        let State { expired, emptied, dead_keys, swept_to, .. } = &self.state;
+        let State { root, touched, dead_keys, swept_to } = &mut self.state;
         Savepoint {
-            root: Root { spaces, ..self.state.root },
-            expired: expired.len(),
-            emptied: emptied.len(),
+            root: Root { spaces, ..*root },
+            touched: touched.mark(),
             dead_keys: *dead_keys,
             swept_to: *swept_to,
             mark,
@@ -257,8 +276,7 @@ impl<'s> Txn<'s> {
     pub fn rollback(&mut self, mut to: Savepoint) {
         self.overlay.undo_to(to.mark);
         std::mem::swap(&mut self.state.root, &mut to.root);
-        self.state.expired.truncate(to.expired);
-        self.state.emptied.truncate(to.emptied);
+        self.state.touched.undo_to(to.touched);
         (self.state.dead_keys, self.state.swept_to, self.db) = (to.dead_keys, to.swept_to, to.db);
         self.release(to);
     }
@@ -294,10 +312,9 @@ impl<'s> Txn<'s> {
             Some(row) => Some(Entry::decode(row.value()).map(|entry| (row, entry))?),
             None => None,
         };
-        let mut found = Found { space, meta, hash, old };
+        let mut found = Found { db, space, meta, hash, old };
         if found.entry().is_some_and(|entry| entry.header.has_expired(self.now())) {
-            self.state.expired.push((db, Bytes::copy_from_slice(key)));
-            self.remove(&mut found);
+            self.as_event(EXPIRED, |txn| txn.remove(&mut found));
         }
         Ok(found)
     }
@@ -357,9 +374,11 @@ impl<'s> Txn<'s> {
         self.put_row(Column::System, Row::of(&home.death(), b""));
     }
 
-    /// Keeps counters and expiry index in step with a header.
+    /// Keeps counters, expiry index and touched keys in step with a header.
     fn account(&mut self, found: &Found, new: Option<&Entry>) {
         let old = found.entry();
+        let [was, is] = [old, new].map(|entry| entry.map(|entry| &entry.header));
+        self.state.touched.note(found.db, key_in(found.meta.bytes()), was, is);
         let space = self.space_mut(found.space);
         old.into_iter().for_each(|old| space.count(&old.header, |number| *number -= 1));
         new.into_iter().for_each(|new| space.count(&new.header, |number| *number += 1));

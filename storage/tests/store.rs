@@ -28,9 +28,7 @@ fn commit(
     let mut txn = store.begin();
     txn.set_entry(index, now, 42);
     change(&mut txn);
-    let touched = txn.touched();
-    store.commit(txn, Bytes::from(index.to_string())).expect("commits");
-    touched
+    store.commit(txn, Bytes::from(index.to_string())).expect("commits")
 }
 
 fn set(txn: &mut Txn<'_>, key: &str, value: &str, deadline: Option<u64>) {
@@ -84,8 +82,8 @@ fn a_write_removes_what_has_expired_first() {
         assert_eq!(txn.append(b"k", b"new"), Ok(3));
         assert_eq!(txn.delete(b"other"), Ok(false));
     });
-    assert_eq!(touched.expired, [(0, Bytes::from_static(b"k"))]);
-    assert_eq!(touched.keys().collect::<Vec<_>>(), [(0, &b"k"[..])]);
+    assert_eq!(touched.expired().collect::<Vec<_>>(), [(0, &b"k"[..])]);
+    assert_eq!(touched.keys().collect::<Vec<_>>(), [(0, &b"k"[..]); 2]);
     assert_eq!(get(&store, 0, "k").as_deref(), Some("new"));
     assert_eq!(store.view(0, 0).header(b"k").expect("reads").expect("is there").deadline, None);
     assert_eq!(store.next_deadline(), Ok(None));
@@ -108,8 +106,8 @@ fn sweeps_remove_the_oldest_deadlines_first() {
         assert_eq!(store.next_deadline(), Ok(Some(2000 + (index - 2) * 10)));
         let touched = commit(&store, index, 2049, |txn| assert_eq!(txn.sweep(10), Ok(10)));
         let first = format!("k{}", (index - 2) * 10);
-        assert_eq!(touched.expired.len(), 10);
-        assert_eq!(touched.expired[0], (0, Bytes::from(first)));
+        assert_eq!(touched.expired().count(), 10);
+        assert_eq!(touched.expired().next(), Some((0, first.as_bytes())));
     }
     commit(&store, 6, 2049, |txn| assert_eq!(txn.sweep(1000), Ok(10)));
     commit(&store, 7, 2049, |txn| assert_eq!(txn.sweep(1000), Ok(0)));
@@ -145,7 +143,7 @@ fn flushed_and_swapped_databases_keep_their_distance() {
     assert!(keys(&store, 0).is_empty() && keys(&store, 1).is_empty());
     // The index still lists the key of the dead space; it is gone all the same.
     let touched = commit(&store, 5, 6000, |txn| assert_eq!(txn.sweep(10), Ok(1)));
-    assert!(touched.expired.is_empty() && store.stats().dbs.is_empty());
+    assert!(touched.expired().next().is_none() && store.stats().dbs.is_empty());
 }
 
 #[test]

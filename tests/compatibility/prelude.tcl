@@ -22,7 +22,12 @@ proc ::redis::__dispatch__ {id args} {
     if {[info exists ::env(FIXED_PACKING)] && [search_pattern_list $args $::packing true]} {
         return OK
     }
-    ::redis::dispatch $id {*}$args
+    set reply [::redis::dispatch $id {*}$args]
+    # Some tests send these and go on at another connection, as if that could not be served first.
+    if {[regexp -nocase {^(p?unsubscribe|b[lrz].*|xread.*)$} [lindex $args 0]] && $::redis::deferred($id)} {
+        after 20
+    }
+    return $reply
 }
 
 # The tests are those of Redis 7.0. Since 7.2 lists and sets are listpacks, too, while they are small.
@@ -52,15 +57,6 @@ proc is_small_in_7.2 {key} {
     }
 }
 proc packing_limit {name} {lindex [r config get $name] 1}
-
-# Whoever waits for a client to be blocked by a server that does not know how would wait for five seconds.
-foreach wait {wait_for_blocked_client wait_for_blocked_clients_count} {
-    rename $wait $wait.long
-    proc $wait args [format {
-        if {[r command info blpop] eq {{}}} {fail "the server blocks nobody"}
-        %s.long {*}$args
-    } $wait]
-}
 
 # A test that fails puts back neither the limits that it changed nor its connection's state, such as RESP3 or an
 # open transaction, and the next ones would fail for it.

@@ -4,7 +4,7 @@ use std::mem::{discriminant, take};
 
 use bytes::BytesMut;
 use resp::{Protocol, Reply, encode, number};
-use talus::commands::find;
+use talus::commands::{find, resolve};
 
 use super::Request;
 
@@ -84,9 +84,6 @@ const FOREIGN: &[(&str, IsMeant)] = &[
     // The time it is, and nodes that each server makes in its own way.
     ("xadd", |request| request.iter().any(|word| word == "*" || word == "~")),
     ("xtrim", |request| request.iter().any(|word| word == "~")),
-    // Nobody else would answer before the time is over.
-    ("xread", would_wait),
-    ("xreadgroup", would_wait),
     // Redis has a last deadline for fields, Valkey has none.
     ("hexpire", has_late_number),
     ("hexpireat", has_late_number),
@@ -109,10 +106,6 @@ fn is_sorted_by_others(request: &Request) -> bool {
     request.iter().any(|word| word.eq_ignore_ascii_case(b"BY"))
 }
 
-fn would_wait(request: &Request) -> bool {
-    request.iter().any(|word| word.eq_ignore_ascii_case(b"BLOCK"))
-}
-
 fn has_late_number(request: &Request) -> bool {
     request.iter().any(|word| number::parse_i64(word).is_some_and(|number| number > 1 << 46))
 }
@@ -120,7 +113,9 @@ fn has_late_number(request: &Request) -> bool {
 /// Whether a request is not to be compared.
 pub fn is_foreign(request: &Request) -> bool {
     let is_called = |name: &str| find(request).is_ok_and(|row| row.name == name);
-    FOREIGN.iter().any(|(name, is_meant)| is_called(name) && is_meant(request))
+    // Nobody else would answer before the time is over.
+    let waits = resolve(request).is_ok_and(|row| row.wait_of(request).is_some());
+    waits || FOREIGN.iter().any(|(name, is_meant)| is_called(name) && is_meant(request))
 }
 
 const CLOCKS_MS: u64 = 20_000;

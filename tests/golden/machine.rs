@@ -55,7 +55,8 @@ impl Target for Machine {
         let asks_server = script.requests().any(|args| {
             let request: Vec<Bytes> = args.iter().cloned().map(Bytes::from).collect();
             resolve(&request).is_ok_and(|command| {
-                matches!(command.handler, Handler::Admin(_)) || command.group == Group::PubSub
+                let waits = command.wait_of(&request).is_some();
+                waits || matches!(command.handler, Handler::Admin(_)) || command.group == Group::PubSub
             })
         });
         asks_server.then(|| "asks a server".to_owned())
@@ -246,6 +247,7 @@ impl Inside {
             Plan::Exec(exec) => self.exec(&exec),
             Plan::Watch(keys) => self.watch(keys),
             Plan::Admin(verb) => panic!("{verb:?} needs a server"),
+            Plan::Block(query, _) => panic!("{query:?} needs a server"),
             Plan::Subscribe(asked) => panic!("{asked:?} needs a server"),
             Plan::Reset(_) => Reply::simple("RESET"),
             Plan::Close(reply) => {

@@ -17,6 +17,8 @@ const KEYS: &str = "other:";
 pub struct Documented {
     /// The words of each name, and its arguments.
     commands: Vec<(Vec<Word>, Reply)>,
+    /// The names of those that may keep their client waiting.
+    blocking: Vec<Word>,
 }
 
 impl Documented {
@@ -31,7 +33,15 @@ impl Documented {
             Some((name.collect(), fact(&row[1], "arguments")?.clone()))
         });
         // What names no key empties a database, or moves what others judge.
-        Ok(Self { commands: rows.filter(|(_, arguments)| names_key(arguments)).collect() })
+        let commands = rows.filter(|(_, arguments)| names_key(arguments)).collect();
+        let blocking = client.read(&["COMMAND", "LIST", "FILTERBY", "ACLCAT", "blocking"])?;
+        let blocking = list(&blocking).iter().filter_map(bytes).map(<[u8]>::to_vec).collect();
+        Ok(Self { commands, blocking })
+    }
+
+    /// Whether a request is for a command that may keep its client waiting.
+    pub fn may_wait(&self, request: &[Word]) -> bool {
+        request.first().is_some_and(|name| self.blocking.contains(name))
     }
 
     /// How many there are.

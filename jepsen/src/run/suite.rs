@@ -94,6 +94,7 @@ pub const FULL: &[Job] = &[
     job("bank", &["power"], 3, 45),
     job("queue", &["kill", "pause"], 3, 45),
     job("queue", &["partition", "member"], 5, 60),
+    job("blocking", &["kill", "partition"], 3, 45),
     job("lock", &["pause", "clock"], 3, 60),
     job("lock", &["partition"], 3, 45),
     job("ttl", &["clock", "kill"], 3, 60),

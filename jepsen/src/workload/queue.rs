@@ -1,6 +1,7 @@
 //! A queue: what was enqueued is dequeued once, and in the end nothing is left.
 //!
-//! It is a list, which grows: more is enqueued than dequeued, until it is drained.
+//! It is a list. Where dequeues do not wait it grows, until it is drained: more is enqueued than dequeued. Where they
+//! do, it is mostly empty, and they wait at all nodes.
 
 use super::values::{int, ints, maybe};
 use super::{Invocation, Performed, Workload};
@@ -19,11 +20,19 @@ const ALL: &str = "1000000000";
 #[derive(Debug, Default)]
 pub struct Queue {
     next: AtomicI64,
+    blocks: bool,
+}
+
+impl Queue {
+    /// One whose dequeues wait for an element.
+    pub fn blocking() -> Self {
+        Self { blocks: true, ..Self::default() }
+    }
 }
 
 impl Workload for Queue {
     fn next(&self, _process: u64, rng: &mut ChaCha8Rng) -> Invocation {
-        if rng.random_bool(0.45) {
+        if rng.random_bool(if self.blocks { 0.55 } else { 0.45 }) {
             return Invocation::new("dequeue", Value::Nil);
         }
         Invocation::new("enqueue", Value::Int(self.next.fetch_add(1, Ordering::SeqCst)))
@@ -38,6 +47,7 @@ impl Workload for Queue {
                 Ok(operation.value.clone())
             }
             "drain" => drained(client.write(&["LPOP", KEY, ALL])?),
+            _ if self.blocks => popped(client.write(&["BLPOP", KEY, "0.3"])?),
             _ => client.write(&["LPOP", KEY])?.number().map(maybe),
         }
     }
@@ -52,5 +62,13 @@ fn drained(reply: Reply) -> Result<Value, Trouble> {
     match reply {
         Reply::Nil => Ok(ints([])),
         elements => elements.numbers().map(ints),
+    }
+}
+
+/// The element that BLPOP tells behind its key.
+fn popped(reply: Reply) -> Result<Value, Trouble> {
+    match reply {
+        Reply::Array(mut pair) if pair.len() == 2 => pair.remove(1).number().map(maybe),
+        other => other.number().map(maybe),
     }
 }

@@ -138,7 +138,9 @@ impl Random {
         };
         let mut rng = ChaCha8Rng::seed_from_u64(seed.unsigned_abs());
         let command = documented.request(rng.random_range(0..documented.count()), &mut rng);
-        let replies = carry_out(client, "call", std::slice::from_ref(&command))?;
+        // In a transaction nobody waits.
+        let action = if documented.may_wait(&command) { "exec" } else { "call" };
+        let replies = carry_out(client, action, std::slice::from_ref(&command))?;
         let replies = replies.iter().map(notation::reply).collect();
         Ok(Value::List(vec![notation::commands(&[command]), Value::List(replies)]))
     }

@@ -49,18 +49,24 @@ pub(super) static TABLE: &[Command] = &Command::family(
             "Finds the first bit that is set or clear.",
             "key bit:integer [start:integer [end:integer [BYTE | BIT]]]",
         ),
-        Command::write::<BitOp>("bitop", at_least(4), key_specs::COMBINE).denies_oom().docs(
-            "2.6.0",
-            "O(N)",
-            "Combines strings bit by bit and stores the result.",
-            "{AND | OR | XOR | NOT} destkey:key key...",
-        ),
-        Command::write::<BitField>("bitfield", at_least(2), key_specs::BITFIELD).denies_oom().docs(
-            "3.2.0",
-            "O(1) for each operation",
-            "Reads and changes integers of any width inside a string.",
-            FIELD_SYNTAX,
-        ),
+        Command::write::<BitOp>("bitop", at_least(4), key_specs::COMBINE)
+            .denies_oom()
+            .event("set")
+            .docs(
+                "2.6.0",
+                "O(N)",
+                "Combines strings bit by bit and stores the result.",
+                "{AND | OR | XOR | NOT} destkey:key key...",
+            ),
+        Command::write::<BitField>("bitfield", at_least(2), key_specs::BITFIELD)
+            .denies_oom()
+            .event("setbit")
+            .docs(
+                "3.2.0",
+                "O(1) for each operation",
+                "Reads and changes integers of any width inside a string.",
+                FIELD_SYNTAX,
+            ),
         Command::read::<BitFieldReadOnly>("bitfield_ro", at_least(2), key_specs::READ).fast().docs(
             "6.0.0",
             "O(1) for each operation",

@@ -42,12 +42,15 @@ const STORING_SEARCH_SYNTAX: &str = "destination:key source:key \
 pub(super) static TABLE: &[Command] = &Command::family(
     Group::Geo,
     [
-        Command::write::<GeoAdd>("geoadd", at_least(5), key_specs::CHANGE).denies_oom().docs(
-            "3.2.0",
-            "O(log(N)) for each member, where N is the number of members",
-            "Adds members with their places, and moves those that are there.",
-            "key [NX | XX] [CH] {longitude:double latitude:double member}...",
-        ),
+        Command::write::<GeoAdd>("geoadd", at_least(5), key_specs::CHANGE)
+            .denies_oom()
+            .event("zadd")
+            .docs(
+                "3.2.0",
+                "O(log(N)) for each member, where N is the number of members",
+                "Adds members with their places, and moves those that are there.",
+                "key [NX | XX] [CH] {longitude:double latitude:double member}...",
+            ),
         Command::read::<GeoDist>("geodist", at_least(4), key_specs::READ).docs(
             "3.2.0",
             "O(1)",
@@ -69,6 +72,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::write::<Radius<false>>("georadius", at_least(6), key_specs::GEORADIUS)
             .denies_oom()
             .deprecated("6.2.0", "`GEOSEARCH` and `GEOSEARCHSTORE` with the `BYRADIUS` argument")
+            .event("georadiusstore")
             .docs("3.2.0", SEARCH, RADIUS_SUMMARY, STORING_RADIUS_SYNTAX),
         Command::read::<RadiusReadOnly<false>>("georadius_ro", at_least(6), key_specs::READ)
             .deprecated("6.2.0", "`GEOSEARCH` with the `BYRADIUS` argument")
@@ -88,6 +92,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
             "6.2.0",
             "`GEOSEARCH` and `GEOSEARCHSTORE` with the `BYRADIUS` and `FROMMEMBER` arguments",
         )
+        .event("georadiusstore")
         .docs("3.2.0", SEARCH, MEMBER_SUMMARY, STORING_MEMBER_SYNTAX),
         Command::read::<RadiusReadOnly<true>>("georadiusbymember_ro", at_least(5), key_specs::READ)
             .deprecated("6.2.0", "`GEOSEARCH` with the `BYRADIUS` and `FROMMEMBER` arguments")

@@ -39,6 +39,9 @@ impl Parse for HGetEx {
 impl Write for HGetEx {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
         let now = txn.now();
+        if matches!(self.change, Ok((Change::Persist, _))) {
+            txn.begin_event("hpersist");
+        }
         let mut hash = txn.hash(&self.key)?;
         let (change, fields) = self.change.as_ref().map_err(Clone::clone)?;
         let deadline = match change {

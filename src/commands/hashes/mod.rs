@@ -58,13 +58,16 @@ pub(super) static TABLE: &[Command] = &Command::family(
             "Lets fields expire after some seconds.",
             "key seconds:integer [NX | XX | GT | LT] {FIELDS numfields:integer field...}",
         ),
-        Command::write::<HExpireAt>("hexpireat", at_least(6), key_specs::CHANGE).fast().docs(
-            "7.4.0",
-            N_FIELDS,
-            "Lets fields expire at a time in seconds.",
-            "key unix-time-seconds:unix-time [NX | XX | GT | LT] \
+        Command::write::<HExpireAt>("hexpireat", at_least(6), key_specs::CHANGE)
+            .fast()
+            .event("hexpire")
+            .docs(
+                "7.4.0",
+                N_FIELDS,
+                "Lets fields expire at a time in seconds.",
+                "key unix-time-seconds:unix-time [NX | XX | GT | LT] \
              {FIELDS numfields:integer field...}",
-        ),
+            ),
         Command::read::<HExpireTime>("hexpiretime", at_least(5), key_specs::READ).fast().docs(
             "7.4.0",
             N_FIELDS,
@@ -83,18 +86,19 @@ pub(super) static TABLE: &[Command] = &Command::family(
             "Returns all fields and their values.",
             "key",
         ),
-        Command::write::<HGetDel>("hgetdel", at_least(5), key_specs::TAKE).fast().docs(
-            "8.0.0",
-            N_FIELDS,
-            "Returns the values of fields and removes them.",
-            FIELDS,
-        ),
-        Command::write::<HGetEx>("hgetex", at_least(5), key_specs::EDIT).fast().docs(
-            "8.0.0",
-            N_FIELDS,
-            "Returns the values of fields, and may change when they expire.",
-            HGETEX_SYNTAX,
-        ),
+        Command::write::<HGetDel>("hgetdel", at_least(5), key_specs::TAKE)
+            .fast()
+            .event("hdel")
+            .docs("8.0.0", N_FIELDS, "Returns the values of fields and removes them.", FIELDS),
+        Command::write::<HGetEx>("hgetex", at_least(5), key_specs::EDIT)
+            .fast()
+            .event("hexpire")
+            .docs(
+                "8.0.0",
+                N_FIELDS,
+                "Returns the values of fields, and may change when they expire.",
+                HGETEX_SYNTAX,
+            ),
         Command::write::<HIncrBy>("hincrby", exactly(4), key_specs::EDIT).denies_oom().fast().docs(
             "2.0.0",
             "O(1)",
@@ -132,6 +136,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
             .denies_oom()
             .fast()
             .deprecated("4.0.0", "`HSET` with multiple field-value pairs")
+            .event("hset")
             .docs("2.0.0", N_FIELDS, "Sets fields to values.", "key {field value}..."),
         Command::write::<HPersist>("hpersist", at_least(5), key_specs::CHANGE).fast().docs(
             "7.4.0",
@@ -139,19 +144,25 @@ pub(super) static TABLE: &[Command] = &Command::family(
             "Lets fields live as long as their key.",
             FIELDS,
         ),
-        Command::write::<HPExpire>("hpexpire", at_least(6), key_specs::CHANGE).fast().docs(
-            "7.4.0",
-            N_FIELDS,
-            "Lets fields expire after some milliseconds.",
-            "key milliseconds:integer [NX | XX | GT | LT] {FIELDS numfields:integer field...}",
-        ),
-        Command::write::<HPExpireAt>("hpexpireat", at_least(6), key_specs::CHANGE).fast().docs(
-            "7.4.0",
-            N_FIELDS,
-            "Lets fields expire at a time in milliseconds.",
-            "key unix-time-milliseconds:unix-time [NX | XX | GT | LT] \
+        Command::write::<HPExpire>("hpexpire", at_least(6), key_specs::CHANGE)
+            .fast()
+            .event("hexpire")
+            .docs(
+                "7.4.0",
+                N_FIELDS,
+                "Lets fields expire after some milliseconds.",
+                "key milliseconds:integer [NX | XX | GT | LT] {FIELDS numfields:integer field...}",
+            ),
+        Command::write::<HPExpireAt>("hpexpireat", at_least(6), key_specs::CHANGE)
+            .fast()
+            .event("hexpire")
+            .docs(
+                "7.4.0",
+                N_FIELDS,
+                "Lets fields expire at a time in milliseconds.",
+                "key unix-time-milliseconds:unix-time [NX | XX | GT | LT] \
              {FIELDS numfields:integer field...}",
-        ),
+            ),
         Command::read::<HPExpireTime>("hpexpiretime", at_least(5), key_specs::READ).fast().docs(
             "7.4.0",
             N_FIELDS,
@@ -187,13 +198,13 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::write::<HSetEx>("hsetex", at_least(6), key_specs::CHANGE)
             .denies_oom()
             .fast()
+            .event("hset")
             .docs("8.0.0", N_FIELDS, "Sets fields to values, and when they expire.", HSETEX_SYNTAX),
-        Command::write::<HSetNx>("hsetnx", exactly(4), key_specs::INSERT).denies_oom().fast().docs(
-            "2.0.0",
-            "O(1)",
-            "Sets a field to a value unless it exists.",
-            "key field value",
-        ),
+        Command::write::<HSetNx>("hsetnx", exactly(4), key_specs::INSERT)
+            .denies_oom()
+            .fast()
+            .event("hset")
+            .docs("2.0.0", "O(1)", "Sets a field to a value unless it exists.", "key field value"),
         Command::read::<HStrLen>("hstrlen", exactly(3), key_specs::LOOK).fast().docs(
             "3.2.0",
             "O(1)",

@@ -92,6 +92,10 @@ impl Write for HSetEx {
                 hash.set_deadline(field, deadline)?;
             }
         }
+        drop(hash);
+        if deadline.is_some() {
+            txn.add_event("hexpire", &self.key)?;
+        }
         Ok(Reply::Integer(1))
     }
 }

@@ -36,18 +36,22 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::write::<PfDebug>("pfdebug", exactly(3), key_specs::REFORM_SECOND)
             .denies_oom()
             .for_admins()
+            .no_event()
             .docs(
                 "2.8.9",
                 "O(1)",
                 "Tells how a HyperLogLog is kept: its registers, runs or form.",
                 "subcommand key",
             ),
-        Command::write::<PfMerge>("pfmerge", at_least(2), key_specs::MERGE).denies_oom().docs(
-            "2.8.9",
-            "O(N) where N is the number of keys",
-            "Adds to a HyperLogLog what was added to others.",
-            "destkey:key [sourcekey:key...]",
-        ),
+        Command::write::<PfMerge>("pfmerge", at_least(2), key_specs::MERGE)
+            .denies_oom()
+            .event("pfadd")
+            .docs(
+                "2.8.9",
+                "O(N) where N is the number of keys",
+                "Adds to a HyperLogLog what was added to others.",
+                "destkey:key [sourcekey:key...]",
+            ),
         Command::local::<PfSelfTest>("pfselftest", exactly(1)).for_admins().docs(
             "2.8.9",
             "O(1)",

@@ -82,12 +82,15 @@ static OBJECT: &[Command] = &Command::family(
 pub(super) static TABLE: &[Command] = &Command::family(
     Group::Generic,
     [
-        Command::write::<Copy>("copy", at_least(3), key_specs::COPY).denies_oom().docs(
-            "6.2.0",
-            "O(N) where N is the size of the value",
-            "Copies the value of a key to another key.",
-            "source:key destination:key [DB destination-db:integer] [REPLACE]",
-        ),
+        Command::write::<Copy>("copy", at_least(3), key_specs::COPY)
+            .denies_oom()
+            .event("copy_to")
+            .docs(
+                "6.2.0",
+                "O(N) where N is the size of the value",
+                "Copies the value of a key to another key.",
+                "source:key destination:key [DB destination-db:integer] [REPLACE]",
+            ),
         Command::write::<Del>("del", at_least(2), key_specs::REMOVE_ALL).tips(SUMS).docs(
             "1.0.0",
             N_KEYS,
@@ -112,12 +115,15 @@ pub(super) static TABLE: &[Command] = &Command::family(
             "Lets a key expire after some seconds.",
             "key seconds:integer [NX | XX | GT | LT]",
         ),
-        Command::write::<ExpireAt>("expireat", at_least(3), key_specs::CHANGE).fast().docs(
-            "1.2.0",
-            "O(1)",
-            "Lets a key expire at a time in seconds.",
-            "key unix-time-seconds:unix-time [NX | XX | GT | LT]",
-        ),
+        Command::write::<ExpireAt>("expireat", at_least(3), key_specs::CHANGE)
+            .fast()
+            .event("expire")
+            .docs(
+                "1.2.0",
+                "O(1)",
+                "Lets a key expire at a time in seconds.",
+                "key unix-time-seconds:unix-time [NX | XX | GT | LT]",
+            ),
         Command::read::<ExpireTime>("expiretime", exactly(2), key_specs::READ).fast().docs(
             "7.0.0",
             "O(1)",
@@ -148,18 +154,24 @@ pub(super) static TABLE: &[Command] = &Command::family(
             "Lets a key live for ever.",
             "key",
         ),
-        Command::write::<PExpire>("pexpire", at_least(3), key_specs::CHANGE).fast().docs(
-            "2.6.0",
-            "O(1)",
-            "Lets a key expire after some milliseconds.",
-            "key milliseconds:integer [NX | XX | GT | LT]",
-        ),
-        Command::write::<PExpireAt>("pexpireat", at_least(3), key_specs::CHANGE).fast().docs(
-            "2.6.0",
-            "O(1)",
-            "Lets a key expire at a time in milliseconds.",
-            "key unix-time-milliseconds:unix-time [NX | XX | GT | LT]",
-        ),
+        Command::write::<PExpire>("pexpire", at_least(3), key_specs::CHANGE)
+            .fast()
+            .event("expire")
+            .docs(
+                "2.6.0",
+                "O(1)",
+                "Lets a key expire after some milliseconds.",
+                "key milliseconds:integer [NX | XX | GT | LT]",
+            ),
+        Command::write::<PExpireAt>("pexpireat", at_least(3), key_specs::CHANGE)
+            .fast()
+            .event("expire")
+            .docs(
+                "2.6.0",
+                "O(1)",
+                "Lets a key expire at a time in milliseconds.",
+                "key unix-time-milliseconds:unix-time [NX | XX | GT | LT]",
+            ),
         Command::read::<PExpireTime>("pexpiretime", exactly(2), key_specs::READ).fast().docs(
             "7.0.0",
             "O(1)",
@@ -175,18 +187,16 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::sample::<RandomKey>("randomkey", exactly(1), key_specs::NO_KEYS)
             .tips(&["request_policy:all_shards", "nondeterministic_output"])
             .docs("1.0.0", "O(1)", "Returns some key.", ""),
-        Command::write::<Rename>("rename", exactly(3), key_specs::RENAME).docs(
+        Command::write::<Rename>("rename", exactly(3), key_specs::RENAME).event("rename_to").docs(
             "1.0.0",
             "O(1)",
             "Renames a key, replacing what had the new name.",
             "key newkey:key",
         ),
-        Command::write::<RenameNx>("renamenx", exactly(3), key_specs::RENAME_NEW).fast().docs(
-            "1.0.0",
-            "O(1)",
-            "Renames a key unless the new name is taken.",
-            "key newkey:key",
-        ),
+        Command::write::<RenameNx>("renamenx", exactly(3), key_specs::RENAME_NEW)
+            .fast()
+            .event("rename_to")
+            .docs("1.0.0", "O(1)", "Renames a key unless the new name is taken.", "key newkey:key"),
         Command::write::<Restore>("restore", at_least(4), key_specs::REPLACE)
             .denies_oom()
             .dangerous()
@@ -208,6 +218,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
             .denies_oom()
             .category(Category::Set)
             .also(SORTED)
+            .event("sortstore")
             .docs("1.0.0", SORT_COMPLEXITY, SORT_SUMMARY, SORT_SYNTAX),
         Command::read::<SortRo>("sort_ro", at_least(2), key_specs::SORT_RO)
             .category(Category::Set)
@@ -231,12 +242,11 @@ pub(super) static TABLE: &[Command] = &Command::family(
             "Returns what kind of value a key holds.",
             "key",
         ),
-        Command::write::<Del>("unlink", at_least(2), key_specs::REMOVE_ALL).fast().tips(SUMS).docs(
-            "4.0.0",
-            N_KEYS,
-            "Deletes keys; what they held is reclaimed later.",
-            "key...",
-        ),
+        Command::write::<Del>("unlink", at_least(2), key_specs::REMOVE_ALL)
+            .fast()
+            .tips(SUMS)
+            .event("del")
+            .docs("4.0.0", N_KEYS, "Deletes keys; what they held is reclaimed later.", "key..."),
     ],
 );
 
@@ -264,6 +274,7 @@ pub(super) static SERVER_TABLE: &[Command] = &Command::family(
             .asking()
             .category(Category::Keyspace)
             .dangerous()
+            .event("restore")
             .docs(
                 "3.0.0",
                 "O(N) where N is the size of the value",
@@ -275,12 +286,15 @@ pub(super) static SERVER_TABLE: &[Command] = &Command::family(
             .category(Category::Keyspace)
             .dangerous()
             .docs("4.0.0", "O(1)", "Swaps two databases.", "index1:integer index2:integer"),
-        Command::write::<Sweep>("talus.sweep", exactly(2), key_specs::NO_KEYS).internal().docs(
-            "7.2.0",
-            "O(N) where N is the number of keys removed",
-            "Removes keys that have expired.",
-            "count:integer",
-        ),
+        Command::write::<Sweep>("talus.sweep", exactly(2), key_specs::NO_KEYS)
+            .internal()
+            .event("hexpired")
+            .docs(
+                "7.2.0",
+                "O(N) where N is the number of keys removed",
+                "Removes keys that have expired.",
+                "count:integer",
+            ),
     ],
 );
 

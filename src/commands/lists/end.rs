@@ -28,6 +28,16 @@ impl End {
         args.either("LEFT", "RIGHT").map(Self::new).ok_or(ReplyError::Syntax)
     }
 
+    /// What it is called to push here.
+    pub fn push_event(self) -> &'static str {
+        if self == Self::Left { "lpush" } else { "rpush" }
+    }
+
+    /// What it is called to pop here.
+    pub fn pop_event(self) -> &'static str {
+        if self == Self::Left { "lpop" } else { "rpop" }
+    }
+
     /// Adds elements one after the other, so that the last one is outermost.
     pub fn push(self, list: &mut ListMut<'_, '_>, elements: &[Bytes]) -> Result<()> {
         match self {

@@ -20,8 +20,8 @@ mod trim;
 use index::LIndex;
 use insert::LInsert;
 use len::LLen;
-use r#move::{LMove, RPopLPush};
-use pop::{LMPop, LPop, RPop};
+use r#move::{BLMove, BRPopLPush, LMove, RPopLPush};
+use pop::{BLMPop, BLPop, BRPop, LMPop, LPop, RPop};
 use pos::LPos;
 use push::{LPush, LPushX, RPush, RPushX};
 use range::LRange;
@@ -36,6 +36,51 @@ const N_POPPED: &str = "O(N) where N is the number of elements returned";
 pub(super) static TABLE: &[Command] = &Command::family(
     Group::List,
     [
+        Command::write::<BLMove>("blmove", exactly(6), key_specs::TRANSFER)
+            .blocks::<BLMove>()
+            .denies_oom()
+            .docs(
+                "6.2.0",
+                ANY_PLACE,
+                "Moves an element as LMOVE does, and waits for one if there is none.",
+                "source:key destination:key {LEFT | RIGHT} {LEFT | RIGHT} timeout:double",
+            ),
+        Command::write::<BLMPop>("blmpop", at_least(5), key_specs::TAKE_COUNTED_SECOND)
+            .blocks::<BLMPop>()
+            .docs(
+                "7.0.0",
+                "O(N+M) where N is the number of keys and M the number of elements returned",
+                "Removes elements as LMPOP does, and waits for one if there is none.",
+                "timeout:double numkeys:integer key... {LEFT | RIGHT} [COUNT count:integer]",
+            ),
+        Command::write::<BLPop>("blpop", at_least(3), key_specs::TAKE_BUT_LAST)
+            .blocks::<BLPop>()
+            .event("lpop")
+            .docs(
+                "2.0.0",
+                "O(N) where N is the number of keys",
+                "Removes the first element of the first list that has any, or waits for one.",
+                "key... timeout:double",
+            ),
+        Command::write::<BRPop>("brpop", at_least(3), key_specs::TAKE_BUT_LAST)
+            .blocks::<BRPop>()
+            .event("rpop")
+            .docs(
+                "2.0.0",
+                "O(N) where N is the number of keys",
+                "Removes the last element of the first list that has any, or waits for one.",
+                "key... timeout:double",
+            ),
+        Command::write::<BRPopLPush>("brpoplpush", exactly(4), key_specs::TRANSFER)
+            .blocks::<BRPopLPush>()
+            .denies_oom()
+            .deprecated("6.2.0", "`BLMOVE` with the `RIGHT` and `LEFT` arguments")
+            .docs(
+                "2.2.0",
+                ANY_PLACE,
+                "Moves an element as RPOPLPUSH does, and waits for one if there is none.",
+                "source:key destination:key timeout:double",
+            ),
         Command::read::<LIndex>("lindex", exactly(3), key_specs::READ).docs(
             "1.0.0",
             ANY_PLACE,
@@ -87,6 +132,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::write::<LPushX>("lpushx", at_least(3), key_specs::INSERT)
             .denies_oom()
             .fast()
+            .event("lpush")
             .docs(
                 "2.2.0",
                 N_PUSHED,
@@ -141,6 +187,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::write::<RPushX>("rpushx", at_least(3), key_specs::INSERT)
             .denies_oom()
             .fast()
+            .event("rpush")
             .docs(
                 "2.2.0",
                 N_PUSHED,

@@ -1,4 +1,4 @@
-//! LPOP, RPOP, LMPOP.
+//! LPOP, RPOP, LMPOP; BLPOP, BRPOP and BLMPOP, which wait.
 
 use bytes::Bytes;
 use resp::{Reply, ReplyError};
@@ -6,7 +6,7 @@ use storage::Txn;
 
 use super::end::End;
 use crate::commands::errors::refuse;
-use crate::commands::{Args, Parse, Result, Write};
+use crate::commands::{Args, Block, Parse, Result, Wait, Want, Write, blocking};
 
 /// LPOP key [count], RPOP key [count]
 pub(super) struct Pop<const LEFT: bool> {
@@ -71,6 +71,7 @@ fn positive(args: &mut Args<'_>, otherwise: ReplyError) -> Result<u64, ReplyErro
 
 impl Write for LMPop {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
+        txn.begin_event(self.end.pop_event());
         for key in &self.keys {
             let popped = self.end.pop(&mut txn.list(key)?, self.count)?;
             if !popped.is_empty() {
@@ -83,4 +84,56 @@ impl Write for LMPop {
 
 fn array(elements: Vec<Bytes>) -> Reply {
     Reply::Array(elements.into_iter().map(Reply::Bulk).collect())
+}
+
+/// BLPOP, BRPOP key [key ...] timeout
+pub(super) struct BlockingPop<const LEFT: bool>(Wait);
+
+/// BLPOP key [key ...] timeout
+pub(super) type BLPop = BlockingPop<true>;
+/// BRPOP key [key ...] timeout
+pub(super) type BRPop = BlockingPop<false>;
+
+impl<const LEFT: bool> Parse for BlockingPop<LEFT> {
+    fn parse(args: &mut Args<'_>) -> Result<Self, ReplyError> {
+        blocking::keys_and_timeout(args, Want::Element).map(Self)
+    }
+}
+
+impl<const LEFT: bool> Write for BlockingPop<LEFT> {
+    fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
+        for key in &self.0.keys {
+            if let Some(element) = End::new(LEFT).pop(&mut txn.list(key)?, 1)?.pop() {
+                return Ok(array(vec![key.clone(), element]));
+            }
+        }
+        Ok(Reply::NullArray)
+    }
+}
+
+impl<const LEFT: bool> Block for BlockingPop<LEFT> {
+    fn wait(self) -> Option<Wait> {
+        Some(self.0)
+    }
+}
+
+/// BLMPOP timeout numkeys key... LEFT | RIGHT [COUNT count]
+pub(super) struct BLMPop(u64, LMPop);
+
+impl Parse for BLMPop {
+    fn parse(args: &mut Args<'_>) -> Result<Self, ReplyError> {
+        blocking::timeout_and(args).map(|(timeout_ms, pop)| Self(timeout_ms, pop))
+    }
+}
+
+impl Write for BLMPop {
+    fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
+        self.1.apply(txn)
+    }
+}
+
+impl Block for BLMPop {
+    fn wait(self) -> Option<Wait> {
+        Some(Wait { keys: self.1.keys, want: Want::Element, timeout_ms: self.0 })
+    }
 }

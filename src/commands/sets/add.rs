@@ -65,6 +65,7 @@ impl Write for SMove {
         let is_there = self.is_there(&txn.view())?;
         if is_there && self.from != self.to {
             txn.set(&self.from)?.remove(&self.member)?;
+            txn.begin_event("sadd");
             txn.set(&self.to)?.insert_all(std::slice::from_ref(&self.member))?;
         }
         Ok(Reply::Integer(is_there.into()))

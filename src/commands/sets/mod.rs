@@ -94,12 +94,15 @@ pub(super) static TABLE: &[Command] = &Command::family(
             "Tells of several strings whether a set has them as members.",
             "key member...",
         ),
-        Command::write::<SMove>("smove", exactly(4), key_specs::TRANSFER).fast().docs(
-            "1.0.0",
-            "O(1)",
-            "Moves a member from one set to another.",
-            "source:key destination:key member",
-        ),
+        Command::write::<SMove>("smove", exactly(4), key_specs::TRANSFER)
+            .fast()
+            .event("srem")
+            .docs(
+                "1.0.0",
+                "O(1)",
+                "Moves a member from one set to another.",
+                "source:key destination:key member",
+            ),
         Command::write::<SPop>("spop", at_least(2), key_specs::TAKE).fast().tips(ANY_OUTPUT).docs(
             "1.0.0",
             "O(log N) for every member returned, N being the number of members",

@@ -117,6 +117,9 @@ impl ZAdd {
     }
 
     fn add_all(&self, txn: &mut Txn<'_>) -> Result<Outcome> {
+        if self.options.increments {
+            txn.begin_event("zincr");
+        }
         let mut set = txn.sorted_set(&self.key)?;
         let mut outcome = Outcome::default();
         for (member, score) in &self.members {

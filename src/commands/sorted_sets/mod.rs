@@ -15,7 +15,7 @@ pub(super) use add::{AddOptions, ZAdd};
 use combine::{Combine, CombineAndStore, Difference, Intersection, Union, ZInterCard};
 pub(super) use members::store;
 use part::{Member, Rank, Score};
-use pop::{ZMPop, ZPopMax, ZPopMin};
+use pop::{BZMPop, BZPopMax, BZPopMin, ZMPop, ZPopMax, ZPopMin};
 use range::{RangeBy, ZRange, ZRangeStore};
 use remove::{RemovePart, ZRem};
 use score::{Count, ZCard, ZMScore, ZRank, ZRevRank, ZScore};
@@ -46,6 +46,32 @@ const STORE_SYNTAX: &str = "destination:key numkeys:integer key... [WEIGHTS weig
 pub(super) static TABLE: &[Command] = &Command::family(
     Group::SortedSet,
     [
+        Command::write::<BZMPop>("bzmpop", at_least(5), key_specs::TAKE_COUNTED_SECOND)
+            .blocks::<BZMPop>()
+            .docs(
+                "7.0.0",
+                "O(K+M*log(N)) where K is the number of keys, N of members, M of those removed",
+                "Removes members as ZMPOP does, and waits for one if there is none.",
+                "timeout:double numkeys:integer key... {MIN | MAX} [COUNT count:integer]",
+            ),
+        Command::write::<BZPopMax>("bzpopmax", at_least(3), key_specs::TAKE_BUT_LAST)
+            .blocks::<BZPopMax>()
+            .fast()
+            .docs(
+                "5.0.0",
+                POP,
+                "Removes the highest member of the first sorted set with any, or waits for one.",
+                "key... timeout:double",
+            ),
+        Command::write::<BZPopMin>("bzpopmin", at_least(3), key_specs::TAKE_BUT_LAST)
+            .blocks::<BZPopMin>()
+            .fast()
+            .docs(
+                "5.0.0",
+                POP,
+                "Removes the lowest member of the first sorted set with any, or waits for one.",
+                "key... timeout:double",
+            ),
         Command::write::<ZAdd>("zadd", at_least(4), key_specs::CHANGE).denies_oom().fast().docs(
             "1.2.0",
             "O(log(N)) for each member, where N is the number of members",

@@ -1,4 +1,4 @@
-//! ZPOPMIN, ZPOPMAX, ZMPOP: the members at one end, which are removed.
+//! ZPOPMIN, ZPOPMAX, ZMPOP: the members at one end, which are removed; and their forms that wait.
 
 use bytes::Bytes;
 use resp::{Reply, ReplyError};
@@ -6,7 +6,7 @@ use storage::Txn;
 
 use super::members::{Scored, members_of, remove, reply};
 use crate::commands::errors::refuse;
-use crate::commands::{Args, Parse, Result, Write};
+use crate::commands::{Args, Block, Parse, Result, Wait, Want, Write, blocking};
 
 /// ZPOPMIN, ZPOPMAX key [count]
 pub(super) struct Pop<const MAX: bool> {
@@ -45,6 +45,7 @@ impl<const MAX: bool> Write for Pop<MAX> {
 
 /// Removes up to `count` members from one end, and returns them from there on.
 fn pop(txn: &mut Txn<'_>, key: &[u8], count: u64, is_max: bool) -> Result<Vec<Scored>> {
+    txn.begin_event(if is_max { "zpopmax" } else { "zpopmin" });
     let mut set = txn.sorted_set(key)?;
     let len = set.read().len();
     if count == 1 {
@@ -100,5 +101,58 @@ impl Write for ZMPop {
             }
         }
         Ok(Reply::NullArray)
+    }
+}
+
+/// BZPOPMAX, BZPOPMIN key [key ...] timeout
+pub(super) struct BlockingPop<const MAX: bool>(Wait);
+
+/// BZPOPMAX key [key ...] timeout
+pub(super) type BZPopMax = BlockingPop<true>;
+/// BZPOPMIN key [key ...] timeout
+pub(super) type BZPopMin = BlockingPop<false>;
+
+impl<const MAX: bool> Parse for BlockingPop<MAX> {
+    fn parse(args: &mut Args<'_>) -> Result<Self, ReplyError> {
+        blocking::keys_and_timeout(args, Want::Member).map(Self)
+    }
+}
+
+impl<const MAX: bool> Write for BlockingPop<MAX> {
+    fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
+        for key in &self.0.keys {
+            if let Some((member, score)) = pop(txn, key, 1, MAX)?.pop() {
+                let key = Reply::Bulk(key.clone());
+                return Ok(Reply::Array(vec![key, Reply::Bulk(member), Reply::Double(score)]));
+            }
+        }
+        Ok(Reply::NullArray)
+    }
+}
+
+impl<const MAX: bool> Block for BlockingPop<MAX> {
+    fn wait(self) -> Option<Wait> {
+        Some(self.0)
+    }
+}
+
+/// BZMPOP timeout numkeys key [key ...] MIN | MAX [COUNT count]
+pub(super) struct BZMPop(u64, ZMPop);
+
+impl Parse for BZMPop {
+    fn parse(args: &mut Args<'_>) -> Result<Self, ReplyError> {
+        blocking::timeout_and(args).map(|(timeout_ms, pop)| Self(timeout_ms, pop))
+    }
+}
+
+impl Write for BZMPop {
+    fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
+        self.1.apply(txn)
+    }
+}
+
+impl Block for BZMPop {
+    fn wait(self) -> Option<Wait> {
+        Some(Wait { keys: self.1.keys, want: Want::Member, timeout_ms: self.0 })
     }
 }

@@ -51,7 +51,10 @@ impl Write for XAdd {
         }
         let id = self.id.after(last, now).ok_or_else(|| too_late(last))?;
         stream.add(id, &self.fields)?;
-        self.trim.map_or(Ok(0), |trim| trim.apply(&mut stream, node))?;
+        if self.trim.map_or(Ok(0), |trim| trim.apply(&mut stream, node))? > 0 {
+            drop(stream);
+            txn.add_event("xtrim", &self.key)?;
+        }
         Ok(ids::reply(id))
     }
 }

@@ -26,6 +26,7 @@ use pending::XPending;
 pub(super) use progress::Progress;
 use range::{XRange, XRevRange};
 use read::XRead;
+pub use read::position;
 use readgroup::XReadGroup;
 use setid::XSetId;
 use trim::XTrim;
@@ -52,7 +53,7 @@ const XCLAIM_SYNTAX: &str = "key group consumer min-idle-time id... [IDLE ms] \
 pub(super) static TABLE: &[Command] = &Command::family(
     Group::Stream,
     [
-        Command::write::<XAck>("xack", at_least(4), key_specs::CHANGE).fast().docs(
+        Command::write::<XAck>("xack", at_least(4), key_specs::CHANGE).fast().no_event().docs(
             "5.0.0",
             "O(log(N)) for each id, where N is the number of entries not acknowledged",
             "Acknowledges entries that a consumer of a group got.",
@@ -72,7 +73,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::write::<XAutoClaim>("xautoclaim", at_least(6), key_specs::REMOVE_FROM)
             .fast()
             .tips(UNSTABLE)
-            .docs(
+            .no_event().docs(
                 "6.2.0",
                 "O(M*log(N)) where N is the number of entries not acknowledged, and M is COUNT",
                 "Lets a consumer take over entries that others have not acknowledged for long.",
@@ -81,7 +82,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::write::<XClaim>("xclaim", at_least(6), key_specs::CHANGE)
             .fast()
             .tips(UNSTABLE)
-            .docs(
+            .no_event().docs(
                 "5.0.0",
                 "O(log(N)) for each id, where N is the number of entries not acknowledged",
                 "Lets a consumer take over entries that others have not acknowledged.",
@@ -124,15 +125,15 @@ pub(super) static TABLE: &[Command] = &Command::family(
             "Returns the entries between two ids.",
             "key start end [COUNT count:integer]",
         ),
-        Command::read::<XRead>("xread", at_least(4), key_specs::XREAD).may_wait(read::at_once).docs(
+        Command::read::<XRead>("xread", at_least(4), key_specs::XREAD).blocks::<XRead>().docs(
             "5.0.0",
             "O(log(N)+M) for each stream, where N is the number of entries, and M of those returned",
             "Returns the entries of streams that follow an id.",
             XREAD_SYNTAX,
         ),
         Command::write::<XReadGroup>("xreadgroup", at_least(7), key_specs::XREADGROUP)
-            .may_wait(read::at_once)
-            .docs(
+            .blocks::<XReadGroup>()
+            .no_event().docs(
                 "5.0.0",
                 "O(log(N)+M) for each stream, where N is the number of entries, and M of those \
                  returned",
@@ -168,6 +169,7 @@ static XGROUP: &[Command] = &Command::family(
     [
         Command::write::<group::Create>("xgroup|create", at_least(5), key_specs::INSERT_SECOND)
             .denies_oom()
+            .event("xgroup-create")
             .docs(
                 "5.0.0",
                 "O(log(N)) where N is the number of groups",
@@ -191,6 +193,7 @@ static XGROUP: &[Command] = &Command::family(
             exactly(5),
             key_specs::REMOVE_FROM_SECOND,
         )
+        .event("xgroup-delconsumer")
         .docs(
             "5.0.0",
             "O(N) where N is the number of entries that it has not acknowledged",
@@ -202,6 +205,7 @@ static XGROUP: &[Command] = &Command::family(
             exactly(4),
             key_specs::REMOVE_FROM_SECOND,
         )
+        .event("xgroup-destroy")
         .docs(
             "5.0.0",
             "O(N) where N is the number of entries that it has not acknowledged",
@@ -214,12 +218,14 @@ static XGROUP: &[Command] = &Command::family(
             "Prints this help.",
             "",
         ),
-        Command::write::<group::SetId>("xgroup|setid", at_least(5), key_specs::CHANGE_SECOND).docs(
-            "5.0.0",
-            "O(log(N)) where N is the number of groups",
-            "Sets the id up to which a group has read.",
-            "key group {id | $} [ENTRIESREAD entries-read:integer]",
-        ),
+        Command::write::<group::SetId>("xgroup|setid", at_least(5), key_specs::CHANGE_SECOND)
+            .event("xgroup-setid")
+            .docs(
+                "5.0.0",
+                "O(log(N)) where N is the number of groups",
+                "Sets the id up to which a group has read.",
+                "key group {id | $} [ENTRIESREAD entries-read:integer]",
+            ),
     ],
 );
 

@@ -1,26 +1,22 @@
 //! XREAD, and what it has in common with XREADGROUP.
-//!
-//! Nobody can wait yet. With `BLOCK`, what there is to read is answered at once, and a request that would have to
-//! wait is refused: null would say that the time is over, and clients would ask again without end. Inside of
-//! MULTI nobody waits in Redis either, so there `BLOCK` is taken out of the request ([`at_once`]).
 
 use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
-use resp::{Reply, ReplyError, ReplyWriter, Request, number};
+use resp::{Reply, ReplyError, ReplyWriter};
 use storage::{Stream, StreamId, View};
 
 use super::ids;
 use crate::commands::errors::refuse;
-use crate::commands::{Args, Parse, Read, Result};
+use crate::commands::{Args, Block, Parse, Read, Result, Wait, Want};
 
 /// What may be said before STREAMS, and what follows it.
 #[derive(Default)]
 pub(super) struct Options {
     /// 0 is any number.
     pub count: u64,
-    /// Whether the client would wait.
-    pub waits: bool,
+    /// For how long the client would wait.
+    timeout_ms: Option<u64>,
     pub group: Option<(Bytes, Bytes)>,
     pub is_acknowledged: bool,
     /// Keys, each with the id after which to begin.
@@ -33,7 +29,7 @@ impl Options {
         let mut options = Self::default();
         while !args.keyword_with_value("STREAMS") {
             if args.keyword_with_value("BLOCK") {
-                options.waits = args.timeout_ms().map(|_| true)?;
+                options.timeout_ms = Some(args.timeout_ms()?);
             } else if args.keyword_with_value("COUNT") {
                 options.count = args.integer()?.try_into().unwrap_or(0);
             } else if args.len() > 2 && args.keyword("GROUP") {
@@ -55,14 +51,16 @@ impl Options {
         Ok(options)
     }
 
-    /// The answer, once it is known which streams have something to deliver.
-    pub fn reply(&self, found: Vec<(Reply, Reply)>) -> Result<Reply> {
-        match found.is_empty() {
-            true if self.waits => Err(cannot_wait().into()),
-            true => Ok(Reply::NullArray),
-            false => Ok(Reply::ByKey(found)),
-        }
+    /// What the client waits for, if it said BLOCK.
+    pub fn wait(self, want: Want) -> Option<Wait> {
+        let keys = self.streams.into_iter().map(|(key, _)| key);
+        self.timeout_ms.map(|timeout_ms| Wait { keys: keys.collect(), want, timeout_ms })
     }
+}
+
+/// The answer, once it is known which streams have something to deliver.
+pub(super) fn reply(found: Vec<(Reply, Reply)>) -> Reply {
+    if found.is_empty() { Reply::NullArray } else { Reply::ByKey(found) }
 }
 
 fn check_group(option: &str, has_group: bool) -> Result<(), ReplyError> {
@@ -79,37 +77,6 @@ fn unbalanced(command: &str, special: char) -> ReplyError {
         "ERR Unbalanced '{command}' list of streams: for each stream key an ID or '{special}' must \
          be specified."
     ))
-}
-
-fn cannot_wait() -> ReplyError {
-    refuse("ERR there is nothing to read, and BLOCK cannot wait for it yet")
-}
-
-/// Takes BLOCK out of a request, unless what is said with it is wrong.
-pub(super) fn at_once(request: &mut Request) {
-    let mut gone = blocks(request).into_iter().flat_map(|at| [at, at + 1]).peekable();
-    let mut at = 0;
-    request.retain(|_| {
-        at += 1;
-        gone.next_if_eq(&(at - 1)).is_none()
-    });
-}
-
-/// Where BLOCK stands among the options with a time that makes sense.
-fn blocks(request: &[Bytes]) -> Vec<usize> {
-    let (mut found, mut at) = (Vec::new(), 1);
-    while let Some(option) = request.get(at) {
-        let is = |word: &str| option.eq_ignore_ascii_case(word.as_bytes());
-        let timeout = request.get(at + 1).filter(|_| is("BLOCK"));
-        found.extend(timeout.and_then(|timeout| number::parse_u64(timeout)).map(|_| at));
-        at += match () {
-            () if is("GROUP") => 3,
-            () if is("COUNT") || is("BLOCK") => 2,
-            () if is("NOACK") => 1,
-            () => break,
-        };
-    }
-    found
 }
 
 /// XREAD [COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]
@@ -164,13 +131,13 @@ impl Read for XRead {
             })?;
             replies.push((Reply::Bulk(key.clone()), Reply::Array(entries)));
         }
-        self.0.reply(replies)
+        Ok(reply(replies))
     }
 
     fn give(&self, view: &View<'_>, out: &mut ReplyWriter<'_>) -> Result<()> {
         let found = self.found(view)?;
         if found.is_empty() {
-            let _ = out.reply(&self.0.reply(Vec::new())?);
+            let _ = out.reply(&Reply::NullArray);
             return Ok(());
         }
         out.by_key(found.len());
@@ -186,32 +153,17 @@ impl Read for XRead {
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// One by one, these would take a quarter of an hour.
-    #[test]
-    fn any_number_of_blocks_is_taken_out_at_once() {
-        let mut request = vec![Bytes::from("XREAD")];
-        request.extend((0..1_000_000).map(|at| Bytes::from(["BLOCK", "0"][at % 2])));
-        at_once(&mut request);
-        assert_eq!(request, ["XREAD"]);
+impl Block for XRead {
+    fn wait(self) -> Option<Wait> {
+        self.0.wait(Want::Entry)
     }
+}
 
-    #[test]
-    fn only_block_is_taken_out() {
-        let without = |line: &str| {
-            let mut request = line.split(' ').map(|word| Bytes::from(word.to_owned())).collect();
-            at_once(&mut request);
-            request.iter().map(|word| String::from_utf8_lossy(word)).collect::<Vec<_>>().join(" ")
-        };
-        assert_eq!(without("XREAD BLOCK 0 STREAMS block 0"), "XREAD STREAMS block 0");
-        assert_eq!(without("XREAD COUNT 1 block 5"), "XREAD COUNT 1");
-        let group = "XREADGROUP GROUP block 1 NOACK STREAMS s >";
-        assert_eq!(without(group), group);
-        for wrong in ["XREAD BLOCK -1 STREAMS s 0", "XREAD BLOCK", "XREAD x BLOCK 1"] {
-            assert_eq!(without(wrong), wrong);
-        }
-    }
+/// For a client of XREAD that waits: an id that will mean later what `id` means now, and whether the stream has
+/// entries after it.
+pub fn position(view: &View<'_>, key: &[u8], id: &Bytes) -> Result<(Bytes, bool)> {
+    let stream = view.stream(key)?;
+    let after = after(&stream, id)?;
+    let lasting = if id == "$" { after.to_string().into() } else { id.clone() };
+    Ok((lasting, stream.last_id()?.is_some_and(|last| last > after)))
 }

@@ -7,10 +7,10 @@ use resp::{Reply, ReplyError};
 use storage::{Consumer, Fields, Group, StreamId, StreamMut, Txn, View};
 
 use super::progress::Progress;
-use super::read::Options;
+use super::read::{Options, reply};
 use super::{groups, ids};
 use crate::commands::errors::refuse;
-use crate::commands::{Args, Parse, Result, Write};
+use crate::commands::{Args, Block, Parse, Result, Wait, Want, Write};
 
 /// XREADGROUP GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]
 pub(super) struct XReadGroup {
@@ -59,6 +59,8 @@ impl XReadGroup {
     /// What one of the streams has for the consumer; `None` if nothing is new.
     fn read(&self, txn: &mut Txn<'_>, key: &Bytes, wanted: &Wanted) -> Result<Option<Reply>> {
         let now = txn.now();
+        // The stream before may have got a consumer, which has a name.
+        txn.begin_event("");
         let mut stream = txn.stream(key)?;
         let mut group = groups::find(&stream.read(), key, &self.group)?;
         let mut consumer = groups::asking(&mut stream, &group, &self.consumer, now)?;
@@ -146,6 +148,12 @@ impl Write for XReadGroup {
             let entries = self.read(txn, key, wanted)?;
             found.extend(entries.map(|entries| (Reply::Bulk(key.clone()), entries)));
         }
-        self.options.reply(found)
+        Ok(reply(found))
+    }
+}
+
+impl Block for XReadGroup {
+    fn wait(self) -> Option<Wait> {
+        self.options.wait(Want::Delivery(self.group))
     }
 }

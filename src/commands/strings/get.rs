@@ -140,6 +140,7 @@ impl GetEx {
     /// Removes the deadline if there is one: a key that has none is not touched.
     fn persist(&self, txn: &mut Txn<'_>) -> Result<()> {
         if txn.header(&self.key)?.is_some_and(|header| header.deadline.is_some()) {
+            txn.begin_event("persist");
             txn.set_deadline(&self.key, None)?;
         }
         Ok(())

@@ -46,31 +46,34 @@ pub(super) static TABLE: &[Command] = &Command::family(
             "Appends to the value of a key, creating it.",
             "key value",
         ),
-        Command::write::<Decr>("decr", exactly(2), key_specs::EDIT).denies_oom().fast().docs(
-            "1.0.0",
-            "O(1)",
-            "Decrements an integer by one, from 0 if there is none.",
-            "key",
-        ),
-        Command::write::<DecrBy>("decrby", exactly(3), key_specs::EDIT).denies_oom().fast().docs(
-            "1.0.0",
-            "O(1)",
-            "Decrements an integer by a number, from 0 if there is none.",
-            "key decrement:integer",
-        ),
+        Command::write::<Decr>("decr", exactly(2), key_specs::EDIT)
+            .denies_oom()
+            .fast()
+            .event("incrby")
+            .docs("1.0.0", "O(1)", "Decrements an integer by one, from 0 if there is none.", "key"),
+        Command::write::<DecrBy>("decrby", exactly(3), key_specs::EDIT)
+            .denies_oom()
+            .fast()
+            .event("incrby")
+            .docs(
+                "1.0.0",
+                "O(1)",
+                "Decrements an integer by a number, from 0 if there is none.",
+                "key decrement:integer",
+            ),
         Command::read::<Get>("get", exactly(2), key_specs::READ).fast().docs(
             "1.0.0",
             "O(1)",
             "Returns the value of a key.",
             "key",
         ),
-        Command::write::<GetDel>("getdel", exactly(2), key_specs::TAKE).fast().docs(
+        Command::write::<GetDel>("getdel", exactly(2), key_specs::TAKE).fast().event("del").docs(
             "6.2.0",
             "O(1)",
             "Returns the value of a key and deletes it.",
             "key",
         ),
-        Command::write::<GetEx>("getex", at_least(2), key_specs::EDIT).fast().docs(
+        Command::write::<GetEx>("getex", at_least(2), key_specs::EDIT).fast().event("expire").docs(
             "6.2.0",
             "O(1)",
             "Returns the value of a key and changes its expiration.",
@@ -86,13 +89,13 @@ pub(super) static TABLE: &[Command] = &Command::family(
             .denies_oom()
             .fast()
             .deprecated("6.2.0", "`SET` with the `!GET` argument")
+            .event("set")
             .docs("1.0.0", "O(1)", "Returns the value of a key and sets another.", "key value"),
-        Command::write::<Incr>("incr", exactly(2), key_specs::EDIT).denies_oom().fast().docs(
-            "1.0.0",
-            "O(1)",
-            "Increments an integer by one, from 0 if there is none.",
-            "key",
-        ),
+        Command::write::<Incr>("incr", exactly(2), key_specs::EDIT)
+            .denies_oom()
+            .fast()
+            .event("incrby")
+            .docs("1.0.0", "O(1)", "Increments an integer by one, from 0 if there is none.", "key"),
         Command::write::<IncrBy>("incrby", exactly(3), key_specs::EDIT).denies_oom().fast().docs(
             "1.0.0",
             "O(1)",
@@ -126,6 +129,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::write::<MSet>("mset", at_least(3), key_specs::REPLACE_PAIRS)
             .denies_oom()
             .tips(&["request_policy:multi_shard", "response_policy:all_succeeded"])
+            .event("set")
             .docs(
                 "1.0.1",
                 "O(N) where N is the number of keys",
@@ -135,6 +139,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::write::<MSetNx>("msetnx", at_least(3), key_specs::CREATE_PAIRS)
             .denies_oom()
             .tips(&["request_policy:multi_shard", "response_policy:agg_min"])
+            .event("set")
             .docs(
                 "1.0.1",
                 "O(N) where N is the number of keys",
@@ -144,6 +149,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::write::<PSetEx>("psetex", exactly(4), key_specs::REPLACE)
             .denies_oom()
             .deprecated("2.6.12", "`SET` with the `PX` argument")
+            .event("set")
             .docs("2.6.0", "O(1)", SET_SUMMARY, "key milliseconds:integer value"),
         Command::write::<Set>("set", at_least(3), key_specs::SET).denies_oom().docs(
             "1.0.0",
@@ -154,11 +160,13 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::write::<SetEx>("setex", exactly(4), key_specs::REPLACE)
             .denies_oom()
             .deprecated("2.6.12", "`SET` with the `EX` argument")
+            .event("set")
             .docs("2.0.0", "O(1)", SET_SUMMARY, "key seconds:integer value"),
         Command::write::<SetNx>("setnx", exactly(3), key_specs::CREATE)
             .denies_oom()
             .fast()
             .deprecated("2.6.12", "`SET` with the `NX` argument")
+            .event("set")
             .docs("1.0.0", "O(1)", "Sets the value of a key unless it exists.", "key value"),
         Command::write::<SetRange>("setrange", exactly(4), key_specs::CHANGE).denies_oom().docs(
             "2.2.0",

@@ -98,9 +98,7 @@ impl Keyspace {
         txn.select(self.db);
         let reply = reply(action(&mut txn));
         let applied = Bytes::copy_from_slice(&self.index.to_be_bytes());
-        let touched = txn.touched();
-        self.store.commit(txn, applied).unwrap();
-        (reply, touched)
+        (reply, self.store.commit(txn, applied).unwrap())
     }
 }
 

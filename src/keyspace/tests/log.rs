@@ -267,6 +267,7 @@ impl Author {
         let request = |request: &Request| LogRequest { args: self.with_cursor(request) };
         let watches = draft.transaction.iter().flatten().map(|it| it.watch(store));
         Item {
+            waiter: 0,
             db: draft.db,
             transaction: draft.transaction.is_some(),
             watches: watches.collect(),

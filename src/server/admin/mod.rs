@@ -36,7 +36,7 @@ use resp::Reply;
 use super::{Client, Server};
 use crate::commands::verbs::AdminVerb;
 
-pub use blocked::Blocked;
+pub use blocked::{Blocked, Unblock, Waiting, unblocked};
 pub use memory::MemoryMarks;
 pub use persistence::Saves;
 pub use slowlog::SlowLog;

@@ -308,7 +308,7 @@ impl View<'_> {
 /// A collection that a transaction changes. What has changed is written when it is dropped: then a
 /// collection without elements is no key any more.
 pub(crate) struct Open<'t, 's> {
-    txn: &'t mut Txn<'s>,
+    pub txn: &'t mut Txn<'s>,
     found: Found,
     kind: Kind,
     now: Collection,

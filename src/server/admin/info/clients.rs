@@ -13,10 +13,8 @@ pub(super) fn fields(facts: &Facts<'_>) -> Vec<Field> {
     fields.push(field("blocked_clients", server.blocked.len()));
     fields.extend(zeros(["tracking_clients"]));
     fields.push(field("pubsub_clients", server.pubsub.clients()));
-    fields.extend(zeros([
-        "clients_in_timeout_table",
-        "total_blocking_keys",
-        "total_blocking_keys_on_nokey",
-    ]));
+    fields.extend(zeros(["clients_in_timeout_table"]));
+    fields.push(field("total_blocking_keys", server.observers.waiters.key_count()));
+    fields.extend(zeros(["total_blocking_keys_on_nokey"]));
     fields
 }

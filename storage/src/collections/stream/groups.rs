@@ -271,6 +271,7 @@ impl StreamMut<'_, '_> {
 
     /// Adds a consumer of a name that none in the group has.
     pub fn create_consumer(&mut self, group: &Group, name: &[u8]) -> Result<Consumer> {
+        self.0.txn.begin_event("xgroup-createconsumer");
         let (name, number) = (Bytes::copy_from_slice(name), self.new_number());
         let consumer = Consumer { name, seen: self.0.pages().now(), active: None, number };
         let number = key(group.number, NUMBER, &number.to_be_bytes());

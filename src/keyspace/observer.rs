@@ -1,0 +1,45 @@
+//! What the keyspace tells its node of the entries that it has applied. Nothing in the state depends on it.
+
+use std::ops::Range;
+
+use proto::log::v1::{Item, Origin};
+use resp::Reply;
+use storage::{Store, Touched};
+
+use crate::commands::{self, Wait};
+
+/// Hears of all that is applied, in order: when it can be read, and before it is answered. Everybody waits
+/// meanwhile.
+pub trait Observer: Send + Sync {
+    /// Entries were committed to a store.
+    fn applied(&self, store: &Store, touched: Touched, attempts: Vec<Attempt>);
+
+    /// A snapshot has replaced the state: anything may have happened.
+    fn replaced(&self);
+}
+
+/// A request of a client that waits, at any node.
+#[derive(Debug, Clone)]
+pub struct Attempt {
+    /// See [`Item::waiter`].
+    pub waiter: u64,
+    /// Where the client is connected.
+    pub node: u64,
+    /// Which run of that node's process.
+    pub incarnation: u64,
+    /// The database of the request.
+    pub db: u32,
+    /// What it goes on waiting for; nothing, if it has got its answer or has left.
+    pub wait: Option<Wait>,
+    /// Which of the changes that are told with it are its own.
+    pub changes: Range<usize>,
+}
+
+impl Attempt {
+    pub(super) fn new(origin: Origin, item: &Item, reply: &Reply, changes: Range<usize>) -> Self {
+        let in_vain = item.requests.first().filter(|_| commands::is_nothing(reply));
+        let wait = in_vain.and_then(|it| commands::resolve(&it.args).ok()?.wait_of(&it.args));
+        let Origin { node, incarnation, .. } = origin;
+        Self { waiter: item.waiter, node, incarnation, db: item.db, wait, changes }
+    }
+}

@@ -1,0 +1,224 @@
+//! A connection whose client waits: BLPOP, XREAD BLOCK and their relatives. [`super::waiters`] says when to ask again.
+//!
+//! Invariants
+//! * An attempt that was made is answered as any write is, whatever ends the wait meanwhile.
+//! * None is made for a client that is known to be gone.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use proto::log::v1::{Item, Request};
+use resp::{Reply, ReplyError};
+use storage::View;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::admin::{Unblock, Waiting, unblocked};
+use super::connection::Connection;
+use super::look::Looks;
+use super::waiters::{Place, TURN_MAX};
+use super::{Replica, Server, no_room, reads};
+use crate::commands::{self, Wait, Want};
+use crate::session::{Query, bytes_of};
+
+/// What a key takes in the queues of waiters, beside its name.
+const KEY_BYTES: usize = 2048;
+
+/// Nobody waits for more keys at once: every node keeps a queue for each.
+const KEYS_MAX: usize = 10_000;
+/// So often it is tried to tell the other nodes that a wait is over.
+const LEAVES_MAX: usize = 10;
+
+/// One wait of a client.
+struct Sleeper<'s> {
+    place: Place<'s>,
+    deadline: Option<Instant>,
+    /// From when it has found nothing.
+    blocked: Option<Waiting<'s>>,
+}
+
+impl Connection {
+    /// Answers a request as soon as there is something for it, or its time is over.
+    ///
+    /// # Errors
+    /// When the client is gone.
+    pub(super) async fn block(&mut self, query: Query, wait: Wait) -> io::Result<()> {
+        if let Err(error) = self.admit(&query, &wait) {
+            self.reply(&Reply::Error(error));
+            return Ok(());
+        }
+        let (server, command) = (self.server.clone(), query.command);
+        let time = Some(Duration::from_millis(wait.timeout_ms)).filter(|time| !time.is_zero());
+        let deadline = time.and_then(|time| Instant::now().checked_add(time));
+        let place = server.observers.waiters.enter(query.db, &wait);
+        let sleeper = Sleeper { place, deadline, blocked: None };
+        let reply = match wait.want {
+            Want::Entry => self.read_when_there(&server, sleeper, query, &wait).await?,
+            _ => Some(self.take_when_there(&server, sleeper, query).await?),
+        };
+        if reply.as_ref().is_some_and(Reply::is_error) {
+            server.telemetry.failed(command.id);
+        }
+        reply.iter().for_each(|reply| self.reply(reply));
+        Ok(())
+    }
+
+    fn admit(&mut self, query: &Query, wait: &Wait) -> Result<(), ReplyError> {
+        if wait.keys.len() > KEYS_MAX {
+            return Err(ReplyError::Raw(format!("ERR cannot wait for more than {KEYS_MAX} keys")));
+        }
+        let bytes = 3 * bytes_of(&query.request) + KEY_BYTES * wait.keys.len();
+        if self.wire.keep(self.session.kept_bytes() + bytes) { Ok(()) } else { Err(no_room()) }
+    }
+
+    async fn take_when_there<'s>(
+        &mut self,
+        server: &'s Server,
+        mut sleeper: Sleeper<'s>,
+        query: Query,
+    ) -> io::Result<Reply> {
+        let leave = Item { db: query.db, waiter: sleeper.place.id, ..Item::default() };
+        let attempt = [Item { requests: vec![Request { args: query.request }], ..leave.clone() }];
+        // What is there already is for those who came before.
+        let _ = timeout(TURN_MAX, server.observers.waiters.served(&keys_of(&attempt))).await;
+        let ended = loop {
+            let answer = server.replica.load().write(&attempt);
+            sleeper.place.has_asked();
+            let reply = answer.await.swap_remove(0);
+            if reply.is_error() {
+                break Ok(reply);
+            } else if !commands::is_nothing(&reply) {
+                return Ok(reply);
+            }
+            if let Some(ended) = self.sleep(server, &mut sleeper, true).await.transpose() {
+                break ended;
+            }
+        };
+        tokio::spawn(say_that_it_left(server.replica.load_full(), leave));
+        ended
+    }
+
+    /// Returns the answer, unless it was read and given.
+    async fn read_when_there<'s>(
+        &mut self,
+        server: &'s Server,
+        mut sleeper: Sleeper<'s>,
+        mut query: Query,
+        wait: &Wait,
+    ) -> io::Result<Option<Reply>> {
+        loop {
+            let is_first = sleeper.blocked.is_none();
+            match entries(&server.replica.load_full(), &mut query, wait, is_first).await {
+                Ok(Some(reply)) if commands::is_nothing(&reply) => {}
+                Ok(None) => break,
+                answer => return Ok(answer.transpose().map(Reply::from)),
+            }
+            if let Some(reply) = self.sleep(server, &mut sleeper, false).await? {
+                return Ok(Some(reply));
+            }
+        }
+        drop(sleeper);
+        reads::run(&self.server, &[query], self.session.protocol(), &mut self.wire).await?;
+        Ok(None)
+    }
+
+    /// Returns when it is worth asking again; or the answer, if the wait is over.
+    async fn sleep<'s>(
+        &mut self,
+        server: &'s Server,
+        Sleeper { place, deadline, blocked }: &mut Sleeper<'s>,
+        writes: bool,
+    ) -> io::Result<Option<Reply>> {
+        let blocked = blocked.get_or_insert_with(|| server.blocked.enter(self.client.id()));
+        let woken = async {
+            place.woken().await;
+            server.pause.wait(writes).await;
+        };
+        let late = sleep_until(deadline.unwrap_or_else(Instant::now));
+        let ended = async {
+            tokio::select! {
+                biased;
+                how = blocked.ended() => Some(match how {
+                    Unblock::TimeOut => Reply::NullArray,
+                    Unblock::Error => Reply::Error(unblocked()),
+                }),
+                () = late, if deadline.is_some() => Some(Reply::NullArray),
+                () = woken => None,
+            }
+        };
+        self.wire.while_connected(ended).await
+    }
+
+    /// Returns when the waiters are served whom these writes have woken: whoever has pushed does not find the
+    /// element there any more, as in Redis.
+    pub(super) async fn yield_to_waiters(&mut self, replica: &Replica, items: &[Item]) {
+        let waiters = &self.server.observers.waiters;
+        let keys = keys_of(items);
+        if waiters.want_any(&keys) {
+            // A leader elsewhere answers before this node has applied anything.
+            if !replica.consensus.watch().borrow().is_leader() {
+                let _ = timeout(TURN_MAX, reads::barrier(replica)).await;
+            }
+            let _ = timeout(TURN_MAX, waiters.served(&keys)).await;
+        }
+    }
+}
+
+/// The keys that writes name, each with its database.
+pub(super) fn keys_of(items: &[Item]) -> Vec<(u32, &Bytes)> {
+    let mut keys = Vec::new();
+    for item in items {
+        for Request { args } in &item.requests {
+            let named = commands::resolve(args).into_iter().flat_map(|it| it.keys_of(args));
+            keys.extend(named.map(|(key, _)| (item.db, key)));
+        }
+    }
+    keys
+}
+
+/// Otherwise the other nodes would keep its place, and wait for it when its turn comes.
+async fn say_that_it_left(replica: Arc<Replica>, leave: Item) {
+    for _ in 0..LEAVES_MAX {
+        if !replica.write(std::slice::from_ref(&leave)).await[0].is_error() {
+            return;
+        }
+        tokio::time::sleep(TURN_MAX).await;
+    }
+}
+
+/// What XREAD answers now; `None` if that is too long for a look.
+async fn entries(
+    replica: &Replica,
+    query: &mut Query,
+    wait: &Wait,
+    is_first: bool,
+) -> Result<Option<Reply>, ReplyError> {
+    if !has_entries(replica, query, wait, is_first).await? {
+        return Ok(Some(Reply::NullArray));
+    }
+    let answer = |view: &mut View<'_>| reads::answer_one(view, query, 0);
+    Looks::new(replica).until_told(query.db, Vec::new, answer).await
+}
+
+/// Whether XREAD would find something. `$` becomes the id that it stands for now. Only the first time it is an
+/// error that a key holds no stream.
+async fn has_entries(
+    replica: &Replica,
+    query: &mut Query,
+    wait: &Wait,
+    is_first: bool,
+) -> Result<bool, ReplyError> {
+    reads::barrier(replica).await?;
+    let (first_id, mut has_any) = (query.request.len() - wait.keys.len(), false);
+    for (key, id) in wait.keys.iter().zip(&mut query.request[first_id..]) {
+        let found = reads::of_key(replica, query.db, |view| commands::position(view, key, id));
+        match found.await?.map_err(reads::refusal) {
+            Ok((after, has_more)) => (*id, has_any) = (after, has_any || has_more),
+            Err(error) if is_first => return Err(error),
+            Err(_) => {}
+        }
+        tokio::task::coop::consume_budget().await;
+    }
+    Ok(has_any)
+}

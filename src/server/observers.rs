@@ -1,0 +1,35 @@
+//! Who at this node hears of what the log has changed.
+
+use std::sync::Arc;
+
+use storage::{Store, Touched};
+
+use super::events::Events;
+use super::waiters::Waiters;
+use crate::config::Live;
+use crate::keyspace::{Attempt, Observer};
+use crate::telemetry::Metrics;
+
+/// They are there before the first entry is applied, and outlive a change of cluster.
+pub struct Observers {
+    pub(super) waiters: Waiters,
+    pub(super) events: Events,
+}
+
+impl Observers {
+    /// Nobody waits, and nothing has happened.
+    pub fn new(config: Live, telemetry: Arc<Metrics>) -> Self {
+        Self { waiters: Waiters::default(), events: Events::new(config, telemetry) }
+    }
+}
+
+impl Observer for Observers {
+    fn applied(&self, store: &Store, touched: Touched, attempts: Vec<Attempt>) {
+        self.waiters.applied(store, &touched, attempts);
+        self.events.note(touched);
+    }
+
+    fn replaced(&self) {
+        self.waiters.wake_all();
+    }
+}

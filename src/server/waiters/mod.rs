@@ -1,0 +1,158 @@
+//! Clients that wait for something under a key, at all nodes, and whose turn it is.
+//!
+//! A blocking command is an ordinary write, an *attempt*, that its connection repeats when it is woken. Every node
+//! sees every attempt in the log, so all know the same queues without asking each other, whoever leads. Each node
+//! wakes its own clients when those before them have been served.
+//!
+//! Invariants
+//! * The queues decide the order and nothing else. What is popped is the answer to a write, which is applied once;
+//!   nothing is popped for a node that does not ask.
+//! * Every change after a vain attempt that could serve it wakes that waiter, or one before it.
+//! * A node that does not take its turn within `TURN_MAX` holds up nobody any longer.
+
+mod queues;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use storage::{Store, Touched};
+use tokio::sync::Notify;
+
+use super::look::LOG_TIME;
+use super::reads::barrier;
+use super::{Server, now};
+use crate::commands::{Wait, Want};
+use crate::keyspace::Attempt;
+use queues::Queues;
+
+/// How long the attempt of a waiter may take to appear in the log, once it is its turn.
+pub const TURN_MAX: Duration = Duration::from_millis(500);
+
+/// The waiters of the cluster, as this node knows them.
+#[derive(Default)]
+pub struct Waiters {
+    queues: Mutex<Queues>,
+    /// For writers, who need no lock to learn that nobody waits.
+    has_any: AtomicBool,
+}
+
+/// A client of this node among the waiters, until this is dropped.
+pub struct Place<'w> {
+    waiters: &'w Waiters,
+    /// What its attempts carry in the log.
+    pub id: u64,
+    wake: Arc<Notify>,
+}
+
+impl Waiters {
+    /// Before the first attempt of a client, or its first read.
+    pub fn enter(&self, db: u32, wait: &Wait) -> Place<'_> {
+        let (id, wake) = (rand::random::<u64>() | 1, Arc::new(Notify::new()));
+        self.change(|queues| {
+            queues.expect(id, Arc::clone(&wake));
+            if wait.want == Want::Entry {
+                queues.join(id, 0, db, wait);
+            }
+        });
+        Place { waiters: self, id, wake }
+    }
+
+    /// Follows the log.
+    pub fn applied(&self, store: &Store, touched: &Touched, attempts: Vec<Attempt>) {
+        self.change(|queues| {
+            queues.follow(touched, attempts);
+            for db in BTreeSet::from_iter(&touched.emptied) {
+                let header = |key: &[u8]| store.view(*db, LOG_TIME).header(key);
+                queues.look_again(*db, |key| {
+                    header(key).unwrap_or_else(|fault| crate::fault::fatal(&fault))
+                });
+            }
+        });
+    }
+
+    /// Nothing is known any more: every client here asks again.
+    pub fn wake_all(&self) {
+        self.change(Queues::begin_anew);
+    }
+
+    /// Whether anybody waits.
+    pub fn has_any(&self) -> bool {
+        self.has_any.load(Ordering::Relaxed)
+    }
+
+    /// Under how many keys.
+    pub fn key_count(&self) -> usize {
+        self.queues.lock().key_count()
+    }
+
+    /// Whether anybody waits to take something from one of these keys.
+    pub fn want_any(&self, keys: &[(u32, &Bytes)]) -> bool {
+        keys.iter().any(|(db, key)| self.queues.lock().has_takers(*db, key))
+    }
+
+    /// Returns when those are served for whom there is something under these keys, and those whom they wake.
+    pub async fn served(&self, keys: &[(u32, &Bytes)]) {
+        let holds = keys.iter().flat_map(|(db, key)| self.queues.lock().hold(*db, key));
+        for mut hold in holds.collect::<Vec<_>>() {
+            // Nothing is ever sent.
+            let _ = hold.changed().await;
+        }
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Queues)) {
+        let mut queues = self.queues.lock();
+        change(&mut queues);
+        queues.give_turns();
+        self.has_any.store(!queues.is_empty(), Ordering::Relaxed);
+    }
+}
+
+impl Place<'_> {
+    /// Returns when it is worth asking again.
+    pub async fn woken(&self) {
+        self.wake.notified().await;
+    }
+
+    /// Its attempt is on the way to the log: that of the next one here will come after it.
+    pub fn has_asked(&self) {
+        self.waiters.change(|queues| queues.has_asked(self.id));
+    }
+}
+
+impl Drop for Place<'_> {
+    fn drop(&mut self) {
+        self.waiters.change(|queues| queues.forget(self.id));
+    }
+}
+
+/// Sees to it that nobody waits for a node that is gone, or at one that is cut off; for as long as this one runs.
+pub async fn watch_waiters(server: Arc<Server>) {
+    tokio::join!(watch_turns(&server.observers.waiters), watch_cluster(&server));
+}
+
+async fn watch_turns(waiters: &Waiters) {
+    loop {
+        tokio::time::sleep(TURN_MAX / 4).await;
+        waiters.change(|queues| queues.pass_over_silent(now()));
+    }
+}
+
+/// Who asks again at a node without a quorum gets an error, and can turn to another one.
+async fn watch_cluster(server: &Server) {
+    let waiters = &server.observers.waiters;
+    loop {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let replica = server.replica.load_full();
+        if waiters.has_any() && barrier(&replica).await.is_err() {
+            waiters.wake_all();
+        }
+        let members = replica.consensus.status().members;
+        waiters.change(|queues| queues.pass_over(|node| !members.contains_key(&node)));
+    }
+}
