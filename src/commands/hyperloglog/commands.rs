@@ -9,6 +9,7 @@ use storage::{Txn, View};
 
 use super::element::trace;
 use super::estimate::Histogram;
+use super::recent;
 use super::value::{REGISTERS, Value};
 use crate::commands::{Args, Parse, Read, Result, Write};
 
@@ -61,7 +62,7 @@ impl Read for PfCount {
     fn read(&self, view: &View<'_>) -> Result<Reply> {
         if let [key] = &self.keys[..] {
             let text = view.string(key)?;
-            let count = text.map_or(Ok(0), |text| count(view, &text))?;
+            let count = text.map_or(Ok(0), |text| count(view, key, &text))?;
             return Ok(Reply::Integer(count));
         }
         let all = Union::of(view, &self.keys)?;
@@ -69,13 +70,13 @@ impl Read for PfCount {
     }
 }
 
-fn count(view: &View<'_>, text: &[u8]) -> Result<i64> {
+fn count(view: &View<'_>, key: &[u8], text: &[u8]) -> Result<i64> {
     let value = Value::read(text)?;
     if let Some(count) = value.count() {
         return Ok(count);
     }
     view.steps().spend(REGISTERS_STEPS)?;
-    Ok(Histogram::of(&value)?.estimate())
+    Ok(recent::estimate(key, text, || Ok(Histogram::of(&value)?.estimate()))?)
 }
 
 /// The highest value that each register has in any of several HyperLogLogs: that is what it would be,
@@ -128,9 +129,7 @@ impl Write for PfMerge {
             value.make_dense()?;
         }
         txn.steps().spend(REGISTERS_STEPS)?;
-        for (register, &most) in all.registers.iter().enumerate().filter(|(_, most)| **most > 0) {
-            value.raise(&txn.limits(), register, most)?;
-        }
+        value.raise_all(&txn.limits(), &all.registers)?;
         txn.set_string_keep_deadline(key, &value.into_changed())?;
         Ok(Reply::OK)
     }

@@ -12,6 +12,7 @@ mod commands;
 mod debug;
 mod element;
 mod estimate;
+mod recent;
 mod runs;
 mod value;
 

@@ -135,6 +135,19 @@ impl<'a> Value<'a> {
         Ok(is_lower)
     }
 
+    /// Raises each register to its value, none of which is lower than it is.
+    pub fn raise_all(&mut self, limits: &Limits, values: &[u8]) -> Result<(), ReplyError> {
+        if !self.is_dense() {
+            let mut raised = values.iter().enumerate().filter(|(_, value)| **value > 0);
+            return raised.try_for_each(|(at, value)| self.raise(limits, at, *value).map(drop));
+        }
+        let fours = self.registers.to_mut().as_chunks_mut().0.iter_mut();
+        for (bytes, [a, b, c, d]) in fours.zip(values.as_chunks().0) {
+            *bytes = [a | b << 6, b >> 2 | c << 4, c >> 4 | d << 2];
+        }
+        Ok(())
+    }
+
     fn raise_in_runs(
         &mut self,
         limits: &Limits,
