@@ -65,7 +65,18 @@ pub fn encode_request<A: AsRef<[u8]>>(args: &[A], out: &mut BytesMut) {
     }
 }
 
+/// Most numbers are short, and bytes whose count is known beforehand are written without a call.
+#[inline]
 pub(crate) fn header(kind: u8, number: i64, out: &mut BytesMut) {
+    let digit = |unit: i64| b'0' + (number / unit % 10) as u8;
+    match number {
+        0..10 => out.extend_from_slice(&[kind, digit(1), b'\r', b'\n']),
+        10..100 => out.extend_from_slice(&[kind, digit(10), digit(1), b'\r', b'\n']),
+        _ => long_header(kind, number, out),
+    }
+}
+
+fn long_header(kind: u8, number: i64, out: &mut BytesMut) {
     let mut digits = itoa::Buffer::new();
     let digits = digits.format(number).as_bytes();
     out.reserve(digits.len() + 3);
