@@ -26,8 +26,8 @@ impl Core {
     pub fn delete_dead_values(&self, must_stop: impl Fn() -> bool) -> Result<()> {
         loop {
             let homes = self.dead_homes()?;
-            for home in &homes {
-                while !must_stop() && self.delete_some_rows(home)? {}
+            for home in homes.iter().take_while(|_| !must_stop()) {
+                self.delete_rows(home, &must_stop)?;
             }
             if homes.is_empty() || must_stop() {
                 return Ok(());
@@ -35,26 +35,29 @@ impl Core {
         }
     }
 
-    /// Deletes rows of a home; in the end, that which says that it is dead. `false` if that was all.
-    fn delete_some_rows(&self, home: &Home) -> Result<bool> {
+    /// Deletes the rows of a home, unless it `must_stop`; in the end, that which says that it is dead. In one
+    /// pass: whoever begins again has to go by all that were deleted.
+    fn delete_rows(&self, home: &Home, must_stop: impl Fn() -> bool) -> Result<()> {
         let prefix = home.bytes();
         let until = end_of(&prefix);
-        let mut batch = WriteBatch::default();
+        let (snapshot, mut batch) = (self.rocks.snapshot(), WriteBatch::default());
         for column in [Column::Chunks, Column::Pages] {
-            let mut rows = self.rocks.rows(column, &prefix, until.as_deref());
-            while let Some(key) = rows.key().filter(|_| batch.len() < ROWS_AT_ONCE) {
+            let mut rows = self.rocks.rows_in(&snapshot, column, &prefix, until.as_deref());
+            while let Some(key) = rows.key() {
                 batch.delete_cf(self.rocks.family(column), key);
                 self.deleted.add(column, 1);
+                if batch.len() == ROWS_AT_ONCE {
+                    self.rocks.write(std::mem::take(&mut batch))?;
+                    if must_stop() {
+                        return Ok(());
+                    }
+                }
                 rows.next();
             }
             rows.status()?;
         }
-        let may_be_more = batch.len() == ROWS_AT_ONCE;
-        if !may_be_more {
-            batch.delete_cf(self.rocks.family(Column::System), home.death());
-        }
-        self.rocks.write(batch)?;
-        Ok(may_be_more)
+        batch.delete_cf(self.rocks.family(Column::System), home.death());
+        self.rocks.write(batch)
     }
 
     /// Some of the homes that are dead and not yet empty.
