@@ -61,7 +61,8 @@ fn a_client_that_is_gone_waits_at_no_node() {
     let all = |field, count| cluster.nodes.iter().all(|node| node.number(field) == count);
     cluster.wait_for("all know of it", |_| all("total_blocking_keys", 1));
     drop(clients);
-    cluster.wait_for("nobody waits", |_| all("total_blocking_keys", 0) && all("blocked_clients", 0));
+    cluster
+        .wait_for("nobody waits", |_| all("total_blocking_keys", 0) && all("blocked_clients", 0));
     cluster.nodes[0].ask(&["RPUSH", "jobs", "stays"]);
     assert_eq!(cluster.nodes[1].ask(&["LLEN", "jobs"]), Reply::Integer(1));
 }
@@ -72,7 +73,11 @@ fn waiters_write_nothing_while_they_wait_and_do_not_count_as_idle() {
     let node = &cluster.nodes[0];
     let _consumers = ["g", "h"].map(|group| {
         node.ask(&["XGROUP", "CREATE", "log", group, "$", "MKSTREAM"]);
-        block(&cluster, 0, &["XREADGROUP", "GROUP", group, "c", "BLOCK", "0", "STREAMS", "log", ">"])
+        block(
+            &cluster,
+            0,
+            &["XREADGROUP", "GROUP", group, "c", "BLOCK", "0", "STREAMS", "log", ">"],
+        )
     });
     let mut workers = [(); 3].map(|()| worker(&cluster, 0));
     let applied = || node.get("/v1/cluster")["members"][0]["applied"].clone();

@@ -56,7 +56,9 @@ impl Target for Machine {
             let request: Vec<Bytes> = args.iter().cloned().map(Bytes::from).collect();
             resolve(&request).is_ok_and(|command| {
                 let waits = command.wait_of(&request).is_some();
-                waits || matches!(command.handler, Handler::Admin(_)) || command.group == Group::PubSub
+                waits
+                    || matches!(command.handler, Handler::Admin(_))
+                    || command.group == Group::PubSub
             })
         });
         asks_server.then(|| "asks a server".to_owned())

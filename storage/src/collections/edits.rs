@@ -10,6 +10,7 @@
 //! * Merging never fails, for then RocksDB would stop for good. What cannot be merged becomes an empty row,
 //!   which whoever reads it reports as damage.
 
+use std::cmp::Ordering;
 use std::ops::Range;
 
 use rocksdb::MergeOperands;
@@ -24,9 +25,9 @@ pub(crate) fn edits(from: &[u8], to: &[u8]) -> Option<Vec<u8>> {
     let (old, new) = (Page::new(from), Page::new(to));
     let mut edits = Vec::new();
     for (gone, come) in differences(&old, &new) {
+        edits.extend_from_slice(&(come.start as u16).to_be_bytes());
+        edits.extend_from_slice(&(gone as u16).to_be_bytes());
         let come = page::join(&[(new, come)]);
-        edits.extend_from_slice(&(gone.start as u16).to_be_bytes());
-        edits.extend_from_slice(&(gone.len() as u16).to_be_bytes());
         edits.extend_from_slice(&(come.len() as u32).to_be_bytes());
         edits.extend_from_slice(&come);
         if edits.len() > to.len() / WORTH_IT {
@@ -36,23 +37,35 @@ pub(crate) fn edits(from: &[u8], to: &[u8]) -> Option<Vec<u8>> {
     Some(edits)
 }
 
-/// Which elements of the new page stand in the place of which old ones. In pages of one length, as
-/// inner ones mostly are, several may differ; otherwise all from the first to the last that does.
-fn differences(old: &Page<'_>, new: &Page<'_>) -> Vec<(Range<usize>, Range<usize>)> {
-    if old.len == new.len {
-        let differ = (0..old.len).filter(|&at| old.body(at) != new.body(at));
-        return differ.map(|at| (at..at + 1, at..at + 1)).collect();
-    }
-    let shorter = old.len.min(new.len);
-    let is_same = |at: usize| old.body(at) == new.body(at);
-    let before = (0..shorter).take_while(|&at| is_same(at)).count();
+/// How many old elements have gone, and which new ones stand in their place, from the first place to the last. Keys
+/// tell which came and which went; lists have none, and change at their ends.
+fn differences(old: &Page<'_>, new: &Page<'_>) -> Vec<(usize, Range<usize>)> {
     let is_same = |back: &usize| old.body(old.len - back) == new.body(new.len - back);
-    let after = (1..=shorter - before).take_while(is_same).count();
-    vec![(before..old.len - after, before..new.len - after)]
+    let behind = (1..=old.len.min(new.len)).take_while(is_same).count();
+    let (mut olds, mut news) = (0..old.len - behind, 0..new.len - behind);
+    let mut found: Vec<(usize, Range<usize>)> = Vec::new();
+    loop {
+        let (from, to) = (olds.start, news.start);
+        let order = match (olds.is_empty(), news.is_empty()) {
+            (true, true) => return found,
+            (false, true) => Ordering::Less,
+            (true, false) => Ordering::Greater,
+            _ if old.body(from) == new.body(to) => {
+                (olds.start, news.start) = (from + 1, to + 1);
+                continue;
+            }
+            _ => old.key(from).cmp(new.key(to)),
+        };
+        olds.start += usize::from(order.is_le());
+        news.start += usize::from(order.is_ge());
+        let (gone, come) = found.pop_if(|(_, come)| come.end == to).unwrap_or((0, to..to));
+        found.push((gone + olds.start - from, come.start..news.start));
+    }
 }
 
 /// Puts a page and what was written of its changes together.
 pub(crate) fn merge(_: &[u8], page: Option<&[u8]>, edits: &MergeOperands) -> Option<Vec<u8>> {
+    let page = page.filter(|page| Page::checked(page).is_some());
     let merged = page.and_then(|page| edits.iter().try_fold(page.to_vec(), apply));
     Some(merged.unwrap_or_default())
 }
@@ -68,14 +81,23 @@ fn apply(mut page: Vec<u8>, mut edits: &[u8]) -> Option<Vec<u8>> {
         let (at, gone) =
             (u16::from_be_bytes([a, b]).into(), usize::from(u16::from_be_bytes([c, d])));
         let (come, rest) = rest.split_at_checked(u32::from_be_bytes(len) as usize)?;
-        let (old, come) = (Page::checked(&page)?, Page::checked(come)?);
-        if at + gone > old.len {
-            return None;
-        }
-        page = page::join(&[(old, 0..at), (come, 0..come.len), (old, at + gone..old.len)]);
+        splice(&mut page, at..at + gone, Page::checked(come)?)?;
         edits = rest;
     }
     edits.is_empty().then_some(page)
+}
+
+/// Most changes are counts in inner pages, which stay as long as they are.
+fn splice(page: &mut Vec<u8>, gone: Range<usize>, come: Page<'_>) -> Option<()> {
+    let old = Page::new(page);
+    u16::try_from(old.len.checked_sub(gone.end)? + gone.start + come.len).ok()?;
+    if (gone.len(), come.len) == (1, 1) && old.body(gone.start).len() == come.body(0).len() {
+        let end = old.end_of(gone.start);
+        page[end - come.body(0).len()..end].copy_from_slice(come.body(0));
+    } else {
+        *page = page::join(&[(old, 0..gone.start), (come, 0..come.len), (old, gone.end..old.len)]);
+    }
+    Some(())
 }
 
 #[cfg(test)]
@@ -107,6 +129,20 @@ mod tests {
             if let Some(edits) = edits(&old, &new) {
                 prop_assert_eq!(apply(old, &edits), Some(new));
             }
+        }
+
+        #[test]
+        fn keys_that_come_and_go_here_and_there_are_short_edits(
+            old in prop::collection::btree_set(any::<u8>(), 150..200),
+            changed in prop::collection::btree_set(any::<u8>(), 0..8),
+        ) {
+            let keyed = |keys: Vec<&u8>| {
+                page::of(keys.into_iter().map(|key| (std::slice::from_ref(key), &b"value"[..])))
+            };
+            let new = keyed(old.symmetric_difference(&changed).collect());
+            let old = keyed(old.iter().collect());
+            let edits = edits(&old, &new).expect("they are short");
+            prop_assert_eq!(apply(old, &edits), Some(new));
         }
 
         #[test]
