@@ -432,7 +432,7 @@ impl StateMachine for Keyspace {
         applied: &Bytes,
     ) -> io::Result<Option<Vec<Outcome>>> {
         let store = self.current.load();
-        if !store.has_room() || store.waits_for_disk() {
+        if !store.has_room() || store.reads_files() {
             return Ok(None);
         }
         drop(store);

@@ -8,11 +8,11 @@
 //! * Where rows come from memory, nearly nothing is done.
 
 use std::borrow::Cow;
-use std::sync::atomic::Ordering;
-use std::sync::{Arc, OnceLock};
+use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
+use std::sync::{Arc, LazyLock, OnceLock};
+use std::thread::available_parallelism;
 use std::time::Duration;
 
-use rayon::prelude::*;
 use rayon::{ThreadPool, ThreadPoolBuilder};
 
 use crate::collections::look_up;
@@ -27,10 +27,10 @@ const AT_ONCE: usize = 16;
 const SAMPLE: usize = 32;
 /// With fewer, no sample is taken.
 const MANY: usize = 1000;
-/// After so many waits for the disk, more are to be expected.
-const WAITS: u32 = 4;
-/// What takes longer has waited for the disk.
-pub(crate) const WAIT_MIN: Duration = Duration::from_micros(25);
+/// Rows that take longer come from the disk.
+const FROM_DISK: Duration = Duration::from_micros(70);
+/// Rows that take longer are unpacked from the system's copy of a file, which is worth all cores.
+const FROM_FILE: Duration = Duration::from_micros(8);
 /// What a row is expected to take in memory at most.
 const ROW_BYTES: usize = 4096;
 
@@ -45,65 +45,80 @@ pub struct Lookup<'r> {
     pub name: Option<&'r [u8]>,
 }
 
+/// How long it has taken lately to read a row from RocksDB: a moving mean, in nanoseconds.
+#[derive(Default)]
+pub(crate) struct ReadTime(AtomicU32);
+
+impl ReadTime {
+    /// A row was read in that time. Of two at the same moment one may be overlooked.
+    pub fn note(&self, took: Duration) {
+        // A thread that has lost its core for a moment tells nothing of the disk.
+        let took = took.min(3 * FROM_DISK).as_nanos() as u32;
+        self.0.store((31 * self.0.load(Ordering::Relaxed) + took) / 32, Ordering::Relaxed);
+    }
+
+    /// How many rows are best read at the same time.
+    fn at_once(&self) -> usize {
+        static CORES: LazyLock<usize> =
+            LazyLock::new(|| available_parallelism().map_or(1, Into::into));
+        match Duration::from_nanos(self.0.load(Ordering::Relaxed).into()) {
+            mean if mean >= FROM_DISK => AT_ONCE,
+            mean if mean >= FROM_FILE => AT_ONCE.min(*CORES),
+            _ => 1,
+        }
+    }
+}
+
 impl Txn<'_> {
     /// Fetches what is going to be looked up, if that is worth while. `count` is about how many there are.
     pub fn read_ahead<'r>(&self, count: usize, lookups: impl Iterator<Item = Lookup<'r>>) {
-        if !self.waits_for_disk() && count < MANY {
-            return;
-        }
+        let core = self.core;
         // More might push out what was fetched first.
-        let mut lookups = lookups.take(self.core.cache.bytes_max() / ROW_BYTES);
-        if !self.waits_for_disk() {
-            lookups
-                .by_ref()
-                .take(SAMPLE)
-                .for_each(|lookup| self.note_waits(lookup.fetch(self.core)));
-            if !self.waits_for_disk() {
-                return;
-            }
+        let mut lookups = lookups.take(core.cache.bytes_max() / ROW_BYTES);
+        if count >= MANY && core.readers_wanted() == 1 {
+            lookups.by_ref().take(SAMPLE).for_each(|lookup| lookup.fetch(core));
         }
-        let lookups: Vec<_> = lookups.collect();
-        self.note_waits(fetch_all(self.core, &lookups));
-    }
-
-    fn note_waits(&self, waits: u32) {
-        self.steps().note_waits(waits);
-    }
-
-    /// Whether rows had to be waited for, in this transaction or the one before.
-    fn waits_for_disk(&self) -> bool {
-        self.core.waits_for_disk() || self.steps().waits() >= WAITS
+        if core.readers_wanted() > 1 {
+            fetch_all(core, &lookups.collect::<Vec<_>>(), core.readers_wanted());
+        }
     }
 }
 
 impl Core {
-    /// Whether the last transaction had to wait for rows.
-    fn waits_for_disk(&self) -> bool {
-        self.waits.load(Ordering::Relaxed) >= WAITS
+    fn readers_wanted(&self) -> usize {
+        if self.options.background { self.read_time.at_once() } else { 1 }
     }
 }
 
 impl Store {
-    /// Whether the last transaction had to wait for rows from the disk, so that the next one will, too.
-    pub fn waits_for_disk(&self) -> bool {
-        self.core.waits_for_disk()
+    /// Whether rows had to come from files lately, so that the next ones will, too.
+    pub fn reads_files(&self) -> bool {
+        self.core.readers_wanted() > 1
     }
 }
 
 impl Lookup<'_> {
-    /// Brings its rows into memory. Returns how many had to be waited for.
-    fn fetch(&self, core: &Core) -> u32 {
+    /// Brings its rows into memory.
+    fn fetch(&self, core: &Core) {
         // Nobody waits to change what is published while a transaction is open.
         let view = View::published(core, self.db, 0);
         // If it is a fault, whoever looks for the row will meet it.
         let _ = look_up(&view, &self.key, self.name);
-        view.steps().waits()
     }
 }
 
-/// Returns how many rows had to be waited for.
-fn fetch_all(core: &Core, lookups: &[Lookup<'_>]) -> u32 {
-    core.readers.get().install(|| lookups.par_iter().map(|lookup| lookup.fetch(core)).sum())
+/// By so many threads, of which the caller's is one.
+fn fetch_all(core: &Core, lookups: &[Lookup<'_>], threads: usize) {
+    let next = AtomicUsize::new(0);
+    let fetch = || {
+        while let Some(lookup) = lookups.get(next.fetch_add(1, Ordering::Relaxed)) {
+            lookup.fetch(core);
+        }
+    };
+    core.readers.get().in_place_scope(|scope| {
+        (1..threads.min(lookups.len())).for_each(|_| scope.spawn(|_| fetch()));
+        fetch();
+    });
 }
 
 /// Threads that wait for rows, for all stores of a node. There are none until they are needed.
@@ -124,6 +139,15 @@ impl Readers {
 mod tests {
     use super::*;
     use crate::{Options, Shared};
+
+    #[test]
+    fn a_slow_disk_is_told_from_a_slow_moment() {
+        let time = ReadTime::default();
+        time.note(Duration::from_secs(1));
+        assert_eq!(time.at_once(), 1);
+        (0..SAMPLE).for_each(|_| time.note(2 * FROM_DISK));
+        assert_eq!(time.at_once(), AT_ONCE);
+    }
 
     #[test]
     fn what_was_read_ahead_is_in_memory() {
@@ -151,7 +175,7 @@ mod tests {
         });
         let lookups: Vec<_> = of_strings.chain(of_members).collect();
         let mut txn = store.begin();
-        fetch_all(txn.core, &lookups);
+        fetch_all(txn.core, &lookups, AT_ONCE);
         let reads = store.core.counters.rocks_reads.load(Ordering::Relaxed);
         assert!(reads >= KEYS);
         for name in &names {

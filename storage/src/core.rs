@@ -14,14 +14,14 @@
 //! * What RocksDB holds is the state after some applied entry: a drain writes frozen rows and the
 //!   root row that belongs to them in one batch.
 
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
-use crate::ahead::{Readers, WAIT_MIN};
+use crate::ahead::{ReadTime, Readers};
 use crate::cache::{Cache, Owner};
 use crate::collect::Deleted;
 use crate::drain::Signal;
@@ -112,8 +112,7 @@ pub(crate) struct Core {
     /// No row of the expiry index in RocksDB that is still valid has a deadline before this.
     pub expiry_floor: AtomicU64,
     pub readers: Readers,
-    /// How often the last transaction had to wait for the disk; see [`crate::ahead`].
-    pub waits: AtomicU32,
+    pub read_time: ReadTime,
     /// Keys in spaces that died since their rows were last collected.
     pub dead_keys: AtomicU64,
     /// Rows that were deleted since then.
@@ -147,7 +146,7 @@ impl Core {
             counters: Counters::default(),
             expiry_floor: AtomicU64::new(0),
             readers: shared.readers.clone(),
-            waits: AtomicU32::new(0),
+            read_time: ReadTime::default(),
             dead_keys: AtomicU64::new(0),
             deleted: Deleted::default(),
             cursors: Cursors::default(),
@@ -198,7 +197,7 @@ impl Core {
         let begun = Instant::now();
         let row = self.rocks.get(column, key)?.map(|value| Row::of(key, &value));
         let took = begun.elapsed();
-        steps.note_waits((took >= WAIT_MIN).into());
+        self.read_time.note(took);
         steps.spend_here(took.as_nanos() as u64)?;
         Ok(row)
     }

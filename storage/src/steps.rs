@@ -61,7 +61,6 @@ pub struct Steps {
     allowance: Cell<i64>,
     spares_files: Cell<bool>,
     left: RefCell<Option<RowInFile>>,
-    waits: Cell<u32>,
 }
 
 /// A row that is in no memory.
@@ -78,7 +77,6 @@ impl Default for Steps {
             allowance: Cell::new(UNLIMITED),
             spares_files: Cell::default(),
             left: RefCell::default(),
-            waits: Cell::default(),
         }
     }
 }
@@ -139,6 +137,7 @@ impl Steps {
     ///
     /// # Errors
     /// [`Error::TooMuch`] if that is more than is left.
+    #[inline]
     pub fn spend(&self, steps: u64) -> Result<()> {
         take(&self.budget, steps);
         take(&self.allowance, steps);
@@ -149,6 +148,7 @@ impl Steps {
     ///
     /// # Errors
     /// As [`Steps::spend`].
+    #[inline]
     pub fn hold(&self, bytes: u64) -> Result<()> {
         take(&self.budget, bytes);
         take(&self.allowance, read(bytes));
@@ -156,6 +156,7 @@ impl Steps {
     }
 
     /// Charges an element of so many bytes that is passed by, and perhaps held.
+    #[inline]
     pub(crate) fn pass(&self, bytes: usize) -> Result<()> {
         take(&self.allowance, ELEMENT_PASSED);
         take(&self.budget, ELEMENT_PASSED);
@@ -181,26 +182,18 @@ impl Steps {
         self.check()
     }
 
-    /// How often the disk had to be waited for.
-    pub(crate) fn waits(&self) -> u32 {
-        self.waits.get()
-    }
-
-    /// Takes note that the disk had to be waited for so often.
-    pub(crate) fn note_waits(&self, waits: u32) {
-        self.waits.set(self.waits.get().saturating_add(waits));
-    }
-
     /// Whether everything so far was within the limits.
     ///
     /// # Errors
     /// [`Error::TooMuch`] if it was not.
+    #[inline]
     pub fn check(&self) -> Result<()> {
         let fits = self.budget.get() >= 0 && self.allowance.get() >= 0;
         if fits { Ok(()) } else { Err(Error::TooMuch) }
     }
 }
 
+#[inline]
 fn take(limit: &Cell<i64>, steps: u64) {
     if limit.get() != UNLIMITED {
         let steps = i64::try_from(steps).unwrap_or(UNLIMITED);

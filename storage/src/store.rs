@@ -2,8 +2,8 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
@@ -105,7 +105,8 @@ impl Store {
     /// Returns what it has changed.
     pub fn commit(&self, txn: Txn<'_>, applied: Bytes) -> Result<Touched> {
         self.core.check()?;
-        self.core.waits.store(txn.steps().waits(), Ordering::Relaxed);
+        // So that slow reads are forgotten where nothing is read any more.
+        self.core.read_time.note(Duration::ZERO);
         let Txn { mut overlay, state, published, .. } = txn;
         drop(published);
         Counters::add(&self.core.counters.commits, 1);

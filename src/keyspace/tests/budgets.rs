@@ -104,3 +104,11 @@ fn where_others_wait_long_work_is_not_begun_twice_by_halves() {
         [Reply::Integer(1), Reply::Integer(5000), Reply::Integer(2)]
     );
 }
+
+#[test]
+fn keys_that_sort_looks_up_are_charged_as_if_they_lay_in_files() {
+    let push = single(&format!("RPUSH list{}", " 1".repeat(1000)));
+    let items = vec![push, single("SORT list STORE to"), single("SORT list BY w* STORE to")];
+    let replies = replies(&mut Replica::new(0), entry(1, 3_000_000, items));
+    assert_eq!(replies.iter().map(Reply::is_error).collect::<Vec<_>>(), [false, false, true]);
+}
