@@ -361,21 +361,32 @@ fn family(
 ) -> rocksdb::Options {
     let mut family = rocksdb::Options::default();
     family.set_disable_auto_compactions(!options.background);
-    family.set_block_based_table_factory(&blocks(shared));
+    // Pages are read one at a time, and written again and again as their edits come down: to unpack and pack
+    // them must be cheap.
+    let has_pages = name == Column::Pages.name();
+    family
+        .set_block_based_table_factory(&blocks(shared, if has_pages { 4 << 10 } else { 8 << 10 }));
     family.set_write_buffer_size(options.memtable_bytes);
     family.set_max_write_buffer_number(4);
-    if name == Column::Meta.name() {
+    if name == Column::Meta.name() || has_pages {
         family.set_memtable_prefix_bloom_ratio(0.02);
         family.set_memtable_whole_key_filtering(true);
     }
-    family.set_compression_type(DBCompressionType::Lz4);
-    family.set_bottommost_compression_type(DBCompressionType::Zstd);
-    family.set_bottommost_compression_options(-14, 1, 0, 0, true);
+    if has_pages {
+        family.set_compression_type(DBCompressionType::None);
+        family.set_bottommost_compression_type(DBCompressionType::Lz4);
+    } else {
+        family.set_compression_type(DBCompressionType::Lz4);
+        family.set_bottommost_compression_type(DBCompressionType::Zstd);
+        family.set_bottommost_compression_options(-14, 1, 0, 0, true);
+    }
     family.set_level_compaction_dynamic_level_bytes(true);
     family.set_target_file_size_base(32 << 20);
-    family.set_max_bytes_for_level_base(256 << 20);
+    // Every few flushes rewrite the first level, so it is small where they are.
+    let flushed = options.memtable_bytes.min(shared.budget().memtables / 2).max(1 << 20);
+    family.set_max_bytes_for_level_base(8 * flushed as u64);
     family.add_compact_on_deletion_collector_factory(1024, 512, 0.5);
-    if name == Column::Pages.name() {
+    if has_pages {
         family.set_merge_operator(c"talus.pages", collections::merge, collections::join_edits);
     }
     if name != Column::System.name() && name != DEFAULT {
@@ -384,10 +395,10 @@ fn family(
     family
 }
 
-fn blocks(shared: &Shared) -> BlockBasedOptions {
+fn blocks(shared: &Shared, bytes: usize) -> BlockBasedOptions {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(&shared.blocks);
-    blocks.set_block_size(8 << 10);
+    blocks.set_block_size(bytes);
     // Bloom, not ribbon: a third more memory, but flushes are on the path of every write.
     blocks.set_bloom_filter(10.0, false);
     blocks.set_optimize_filters_for_memory(true);
