@@ -47,6 +47,13 @@ struct Cached {
     uses: u8,
 }
 
+impl Cached {
+    /// As far as that is known without a look at the row, which lies elsewhere in memory.
+    fn may_be(&self, owner: Owner, hash: u64) -> bool {
+        self.hash == hash && self.owner == owner
+    }
+}
+
 #[derive(Default)]
 struct Part {
     rows: HashTable<Cached>,
@@ -96,7 +103,7 @@ impl Cache {
         let mut part = self.part(hash);
         let found = part
             .rows
-            .find_mut(hash, |cached| cached.owner == owner && cached.row.key() == row_key)
+            .find_mut(hash, |cached| cached.may_be(owner, hash) && cached.row.key() == row_key)
             .map(|cached| {
                 cached.uses = (cached.uses + 1).min(USES_MAX);
                 cached.row.clone()
@@ -112,7 +119,7 @@ impl Cache {
     pub fn peek(&self, owner: Owner, hash: u64, row_key: &[u8]) -> Option<Row> {
         let hash = owner.mix(hash);
         let part = self.part(hash);
-        let is_it = |cached: &Cached| cached.owner == owner && cached.row.key() == row_key;
+        let is_it = |cached: &Cached| cached.may_be(owner, hash) && cached.row.key() == row_key;
         part.rows.find(hash, is_it).map(|cached| cached.row.clone())
     }
 
@@ -165,7 +172,7 @@ impl Cache {
 impl Part {
     fn put(&mut self, owner: Owner, hash: u64, row: &Row) -> Option<Row> {
         self.bytes += row.charge();
-        let is_same = |cached: &Cached| cached.owner == owner && cached.row == *row;
+        let is_same = |cached: &Cached| cached.may_be(owner, hash) && cached.row == *row;
         match self.rows.entry(hash, is_same, |cached| cached.hash) {
             Place::Occupied(mut place) => {
                 let old = std::mem::replace(&mut place.get_mut().row, row.clone());
@@ -173,14 +180,15 @@ impl Part {
                 Some(old)
             }
             Place::Vacant(place) => {
-                place.insert(Cached { hash, row: row.clone(), owner, uses: 0 });
+                // Used once, or the hand might take it next: a drain compares a page with what was read.
+                place.insert(Cached { hash, row: row.clone(), owner, uses: 1 });
                 None
             }
         }
     }
 
     fn remove(&mut self, owner: Owner, hash: u64, row: &Row) -> Option<Row> {
-        let is_same = |cached: &Cached| cached.owner == owner && cached.row == *row;
+        let is_same = |cached: &Cached| cached.may_be(owner, hash) && cached.row == *row;
         let (removed, _) = self.rows.find_entry(hash, is_same).ok()?.remove();
         self.bytes -= removed.row.charge();
         Some(removed.row)

@@ -259,10 +259,10 @@ impl Core {
     }
 }
 
-/// The beginning of a key as a number, so that most comparisons of a sort touch no row.
-fn head(key: &[u8]) -> u128 {
-    let mut bytes = [0; 16];
-    let len = key.len().min(16);
-    bytes[..len].copy_from_slice(&key[..len]);
-    u128::from_be_bytes(bytes)
+/// The beginning of a key as numbers, so that most comparisons of a sort touch no row. Of a page that is all.
+fn head(key: &[u8]) -> [u64; 3] {
+    let mut bytes = [[0; 8]; 3];
+    let len = key.len().min(size_of_val(&bytes));
+    bytes.as_flattened_mut()[..len].copy_from_slice(&key[..len]);
+    bytes.map(u64::from_be_bytes)
 }

@@ -33,7 +33,7 @@ impl Table {
     /// The row under a key; an absent row means that there is none in RocksDB's place.
     pub fn get(&self, hash: u64, row_key: &[u8]) -> Option<&Row> {
         let part = self.parts.get(part_of(row_key))?;
-        part.find(hash, |(_, row)| row.key() == row_key).map(|(_, row)| row)
+        part.find(hash, |(its, row)| *its == hash && row.key() == row_key).map(|(_, row)| row)
     }
 
     /// Puts a row in place of the one with its key, and returns that one.
@@ -42,7 +42,7 @@ impl Table {
             self.parts.resize_with(PARTS, HashTable::new);
         }
         let part = &mut self.parts[part_of(row.key())];
-        match part.entry(hash, |(_, other)| other.key() == row.key(), |(hash, _)| *hash) {
+        match part.entry(hash, |(its, other)| *its == hash && *other == row, |(hash, _)| *hash) {
             Place::Occupied(mut place) => Some(std::mem::replace(&mut place.get_mut().1, row)),
             Place::Vacant(place) => {
                 place.insert((hash, row));

@@ -71,6 +71,7 @@ pub(crate) fn look_up(view: &View<'_>, key: &[u8], name: Option<&[u8]>) -> Resul
 }
 
 /// A page that another one or a header refers to, which must be there. One with a long element costs more.
+#[inline]
 pub(crate) fn whole_page(row: Option<Row>, steps: &Steps, home: &Home, id: u64) -> Result<Row> {
     let missing = || format!("page {id} of generation {} is missing", home.generation);
     let row = row.filter(|row| !row.value().is_empty());

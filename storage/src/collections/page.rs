@@ -18,7 +18,8 @@ const NARROW_BYTES_MAX: usize = u16::MAX as usize;
 /// The bytes of a page, to read from.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Page<'a> {
-    bytes: &'a [u8],
+    ends: &'a [u8],
+    bodies: &'a [u8],
     /// Elements.
     pub len: usize,
     /// Bytes of one end.
@@ -33,30 +34,40 @@ impl<'a> Page<'a> {
     pub const EMPTY: &'static [u8] = &[0, 0];
 
     /// Reads a page. What RocksDB's checksums let pass was written by [`join`] or [`of`].
+    #[inline]
     pub fn new(bytes: &'a [u8]) -> Self {
-        let len = usize::from(u16::from_be_bytes([bytes[0], bytes[1]]));
-        Self { bytes, len, width: width(bytes.len()) }
+        Self::split(bytes).expect("a page has the ends that it counts")
     }
 
     /// Reads bytes that may be no page.
     pub fn checked(bytes: &'a [u8]) -> Option<Self> {
-        let page = (bytes.len() >= 2).then(|| Self::new(bytes))?;
-        let bodies = bytes.len().checked_sub(2 + page.len * page.width)?;
+        let page = Self::split(bytes)?;
         let ends = (0..=page.len).map(|at| page.end(at));
-        (ends.is_sorted() && page.end(page.len) == bodies).then_some(page)
+        (ends.is_sorted() && page.end(page.len) == page.bodies.len()).then_some(page)
+    }
+
+    #[inline]
+    fn split(bytes: &'a [u8]) -> Option<Self> {
+        let (len, rest) = bytes.split_first_chunk()?;
+        let (len, width) = (usize::from(u16::from_be_bytes(*len)), width(bytes.len()));
+        let (ends, bodies) = rest.split_at_checked(len * width)?;
+        Some(Self { ends, bodies, len, width })
     }
 
     /// Key and value of an element.
+    #[inline]
     pub fn element(&self, index: usize) -> (&'a [u8], &'a [u8]) {
         split(self.body(index))
     }
 
     /// The bytes of an element.
+    #[inline]
     pub fn body(&self, index: usize) -> &'a [u8] {
-        &self.bodies()[self.end(index)..self.end(index + 1)]
+        &self.bodies[self.end(index)..self.end(index + 1)]
     }
 
     /// The key of an element.
+    #[inline]
     pub fn key(&self, index: usize) -> &'a [u8] {
         self.element(index).0
     }
@@ -83,39 +94,33 @@ impl<'a> Page<'a> {
     }
 
     /// The number in the last eight bytes of an element.
+    #[inline]
     pub fn last_number(&self, index: usize) -> u64 {
-        let end = self.end_of(index);
-        u64::from_be_bytes(self.bytes[end - 8..end].try_into().expect("8 bytes"))
+        let until_end = &self.bodies[..self.end(index + 1)];
+        u64::from_be_bytes(*until_end.last_chunk().expect("8 bytes"))
     }
 
     /// Where an element ends, from the beginning of the page on.
     pub fn end_of(&self, index: usize) -> usize {
-        2 + self.len * self.width + self.end(index + 1)
+        2 + self.ends.len() + self.end(index + 1)
     }
 
     /// Where the body before an element ends, and its own begins.
+    #[inline]
     fn end(&self, index: usize) -> usize {
         let Some(before) = index.checked_sub(1) else { return 0 };
-        let at = 2 + before * self.width;
         match self.width {
-            2 => u16::from_be_bytes([self.bytes[at], self.bytes[at + 1]]).into(),
-            _ => u32::from_be_bytes(self.bytes[at..at + 4].try_into().expect("4 bytes")) as usize,
+            2 => u16::from_be_bytes(self.ends.as_chunks().0[before]).into(),
+            _ => u32::from_be_bytes(self.ends.as_chunks().0[before]) as usize,
         }
-    }
-
-    fn bodies(&self) -> &'a [u8] {
-        &self.bytes[2 + self.len * self.width..]
     }
 }
 
 /// The beginning of a key as a number: most keys differ there.
 fn head(key: &[u8]) -> u64 {
-    let padded = || {
-        let mut head = [0; 8];
-        head[..key.len()].copy_from_slice(key);
-        head
-    };
-    u64::from_be_bytes(key.first_chunk().copied().unwrap_or_else(padded))
+    let byte = |(at, byte): (usize, &u8)| u64::from(*byte) << (56 - 8 * at);
+    let short = || key.iter().enumerate().map(byte).fold(0, |head, byte| head | byte);
+    key.first_chunk().map_or_else(short, |head| u64::from_be_bytes(*head))
 }
 
 /// Bytes of one end in a page that is so long.
@@ -123,6 +128,7 @@ fn width(page_bytes: usize) -> usize {
     if page_bytes > NARROW_BYTES_MAX { 4 } else { 2 }
 }
 
+#[inline]
 fn split(body: &[u8]) -> (&[u8], &[u8]) {
     match body {
         [255, a, b, c, d, rest @ ..] => {
@@ -142,7 +148,7 @@ where
     let bytes = |(key, value): (&[u8], &[u8])| prefix_bytes(key) + key.len() + value.len();
     let (len, total) =
         elements.clone().fold((0, 0), |(len, total), element| (len + 1, total + bytes(element)));
-    let (mut page, mut end) = (Vec::new(), 0);
+    let (mut page, mut end) = (Vec::with_capacity(2 + 2 * len + total), 0);
     let width = start(&mut page, len, total);
     for element in elements.clone() {
         end += bytes(element);
@@ -185,7 +191,7 @@ pub(crate) fn join_to(page: &mut Vec<u8>, parts: &[Part<'_>]) {
         before += bytes(part);
     }
     for (part, elements) in parts {
-        page.extend_from_slice(&part.bodies()[part.end(elements.start)..part.end(elements.end)]);
+        page.extend_from_slice(&part.bodies[part.end(elements.start)..part.end(elements.end)]);
     }
 }
 
@@ -207,15 +213,21 @@ fn put_ends(page: &mut Vec<u8>, (part, elements): &Part<'_>, before: usize, widt
     }
     // Nearly always; many at a time.
     let at = page.len();
-    page.extend_from_slice(&part.bytes[2..][2 * elements.start..2 * elements.end]);
+    page.extend_from_slice(&part.ends[2 * elements.start..2 * elements.end]);
     let moved = (before as u16).wrapping_sub(skipped as u16);
+    if moved == 0 {
+        return;
+    }
     for end in page[at..].as_chunks_mut().0 {
         *end = u16::from_be_bytes(*end).wrapping_add(moved).to_be_bytes();
     }
 }
 
 fn put_end(page: &mut Vec<u8>, end: usize, width: usize) {
-    page.extend_from_slice(&(end as u32).to_be_bytes()[4 - width..]);
+    match width {
+        2 => page.extend_from_slice(&(end as u16).to_be_bytes()),
+        _ => page.extend_from_slice(&(end as u32).to_be_bytes()),
+    }
 }
 
 #[cfg(test)]
