@@ -48,6 +48,9 @@ pub use service::{ForwardStream, serve as serve_forward};
 /// What a client hears when nothing is written here because the node is about to change clusters.
 const CLOSED: &str = "CLUSTERDOWN this node is about to follow another one; nothing was written";
 
+/// So many commands are worth an entry of their own: while they are logged and applied, the next ones are read.
+const ENOUGH_COMMANDS: usize = 192;
+
 /// Limits of the writes that wait on this node.
 #[derive(Debug, Clone, Copy)]
 pub struct RouterLimits {
@@ -181,13 +184,20 @@ impl Inner {
         self.context.threads.home(&self.consensus)
     }
 
-    fn accept(&self, items: &[Item]) -> Result<oneshot::Receiver<Vec<Reply>>, ReplyError> {
+    fn accept(
+        self: &Arc<Self>,
+        items: &[Item],
+    ) -> Result<oneshot::Receiver<Vec<Reply>>, ReplyError> {
         // Locked first: whoever closes the router and finds the outbox empty knows that it stays so.
         let mut outbox = self.outbox.lock();
         if self.is_closed.load(Ordering::Relaxed) {
             return Err(ReplyError::Raw(CLOSED.into()));
         }
-        outbox.accept(items, Instant::now())
+        let answer = outbox.accept(items, Instant::now())?;
+        if outbox.waiting_commands() >= ENOUGH_COMMANDS {
+            self.pump(&mut outbox);
+        }
+        Ok(answer)
     }
 
     /// Sends what can be sent.
@@ -200,7 +210,7 @@ impl Inner {
                         sequence: shipment.sequence,
                         epoch: shipment.epoch,
                     };
-                    self.packer.push(shipment.batch, shipment.since, done);
+                    self.packer.push(shipment.batch, shipment.commands, shipment.since, done);
                 }
                 Route::Remote(leader) => self.forward(leader, shipment),
             }

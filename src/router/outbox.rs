@@ -4,8 +4,7 @@ use std::collections::VecDeque;
 use std::time::Instant;
 
 use bytes::{Buf, Bytes, BytesMut};
-use prost::Message;
-use prost::encoding::{WireType, encode_key, encode_varint};
+use prost::encoding::{WireType, encode_varint, encoded_len_varint, message, uint32};
 use proto::log::v1::{Item, Origin};
 use raft::{Mutant, NodeId};
 use resp::{Reply, ReplyError};
@@ -89,6 +88,7 @@ pub struct Outbox {
     limits: RouterLimits,
     waiting: BytesMut,
     waiting_tickets: VecDeque<Ticket>,
+    waiting_commands: usize,
     flights: VecDeque<Flight>,
     flying_bytes: usize,
     last_sequence: u64,
@@ -107,6 +107,7 @@ impl Outbox {
             limits,
             waiting: BytesMut::new(),
             waiting_tickets: VecDeque::new(),
+            waiting_commands: 0,
             flights: VecDeque::new(),
             flying_bytes: 0,
             last_sequence: 0,
@@ -122,6 +123,11 @@ impl Outbox {
         self.waiting.len() + self.flying_bytes
     }
 
+    /// Commands that are in no batch yet.
+    pub fn waiting_commands(&self) -> usize {
+        self.waiting_commands
+    }
+
     /// Takes commands of one connection.
     ///
     /// # Errors
@@ -135,11 +141,8 @@ impl Outbox {
             return Err(ReplyError::Raw("BUSY too many writes are waiting for the log".into()));
         }
         let before = self.waiting.len();
-        for item in items {
-            encode_key(2, WireType::LengthDelimited, &mut self.waiting);
-            encode_varint(item.encoded_len() as u64, &mut self.waiting);
-            item.encode_raw(&mut self.waiting);
-        }
+        items.iter().for_each(|item| put_item(item, &mut self.waiting));
+        self.waiting_commands += items.len();
         let (answer, replies) = oneshot::channel();
         self.waiting_tickets.push_back(Ticket {
             commands: items.len(),
@@ -225,6 +228,7 @@ impl Outbox {
                 break;
             }
             bytes += ticket.bytes;
+            self.waiting_commands -= ticket.commands;
             taken += 1;
         }
         (self.waiting_tickets.drain(..taken).collect(), bytes)
@@ -329,6 +333,7 @@ impl Outbox {
         }
         while let Some(ticket) = self.waiting_tickets.pop_front_if(|t| t.deadline <= now) {
             self.waiting.advance(ticket.bytes);
+            self.waiting_commands -= ticket.commands;
             ticket.fail(&ReplyError::Raw(NO_LEADER.into()));
         }
     }
@@ -352,12 +357,42 @@ impl Ticket {
     }
 }
 
+/// Writes an item as a field of `Batch`. Nearly all are one request and nothing else, and for those the generated
+/// code takes longer than to read them from the client: it measures each word three times, and clones it.
+fn put_item(item: &Item, out: &mut BytesMut) {
+    let Item { db, transaction: false, watches, requests, waiter: 0 } = item else {
+        return message::encode(2, item, out);
+    };
+    let ([], [request]) = (&watches[..], &requests[..]) else {
+        return message::encode(2, item, out);
+    };
+    let field = |bytes: usize| 1 + encoded_len_varint(bytes as u64) + bytes;
+    let words = request.args.iter().map(|word| field(word.len())).sum();
+    let db = Some(db).filter(|db| **db != 0);
+    begin_field(2, db.map_or(0, |db| uint32::encoded_len(1, db)) + field(words), out);
+    db.into_iter().for_each(|db| uint32::encode(1, db, out));
+    begin_field(4, words, out);
+    for word in &request.args {
+        begin_field(1, word.len(), out);
+        out.extend_from_slice(word);
+    }
+}
+
+/// Begins a field of so many bytes, whose number is below 16.
+#[inline]
+fn begin_field(number: u8, bytes: usize, out: &mut BytesMut) {
+    let key = number << 3 | WireType::LengthDelimited as u8;
+    if bytes < 0x80 {
+        return out.extend_from_slice(&[key, bytes as u8]);
+    }
+    out.extend_from_slice(&[key]);
+    encode_varint(bytes as u64, out);
+}
+
 /// `Batch { origin, items }`; the items are encoded fields already.
 fn encode_batch(origin: &Origin, items: &Bytes) -> Bytes {
     let mut batch = BytesMut::with_capacity(items.len() + 48);
-    encode_key(1, WireType::LengthDelimited, &mut batch);
-    encode_varint(origin.encoded_len() as u64, &mut batch);
-    origin.encode_raw(&mut batch);
+    message::encode(1, origin, &mut batch);
     batch.extend_from_slice(items);
     batch.freeze()
 }
@@ -396,6 +431,19 @@ mod tests {
         let replies = answer.try_recv().expect("answered");
         let Some(Reply::Error(error)) = replies.first() else { panic!("no error: {replies:?}") };
         error.to_string()
+    }
+
+    #[test]
+    fn items_are_written_as_the_generated_code_does() {
+        for (db, bytes) in [0, 15].into_iter().flat_map(|db| (0..300).map(move |it| (db, it))) {
+            let request =
+                proto::log::v1::Request { args: vec!["DEL".into(), vec![7; bytes].into()] };
+            let item = Item { db, requests: vec![request], ..Item::default() };
+            let (mut ours, mut generated) = (BytesMut::new(), BytesMut::new());
+            put_item(&item, &mut ours);
+            message::encode(2, &item, &mut generated);
+            assert_eq!(ours, generated);
+        }
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! that arrives is gathered into the next one; and whoever was just answered gets a turn to ask
 //! again, or two halves of the clients would wait for each other's entries. Where that takes long,
 //! as between distant places, nothing waits for longer than [`GATHER_MAX`], and several entries are
-//! on their way at once.
+//! on their way at once; so they are where enough commands wait to be worth an entry.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Weak};
@@ -21,8 +21,8 @@ use resp::{Reply, ReplyError};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
-use super::Inner;
 use super::outbox::Verdict;
+use super::{ENOUGH_COMMANDS, Inner};
 use crate::clock::LogClock;
 use crate::keyspace::{BatchOutcome, Keyspace, Outcome, encode_replies};
 use crate::telemetry::{Histogram, Metrics};
@@ -78,6 +78,7 @@ struct PackerInner {
 
 struct Waiting {
     batch: Bytes,
+    commands: usize,
     since: Instant,
     done: Done,
 }
@@ -86,6 +87,7 @@ struct Waiting {
 struct State {
     waiting: VecDeque<Waiting>,
     waiting_bytes: usize,
+    waiting_commands: usize,
     in_flight: usize,
     last_now_ms: u64,
     holds: Holds,
@@ -154,8 +156,8 @@ impl Packer {
         self.inner.threads.home(&self.inner.consensus)
     }
 
-    /// Takes an encoded batch that waits `since` then; `done` hears what becomes of it.
-    pub fn push(&self, batch: Bytes, since: Instant, done: Done) {
+    /// Takes an encoded batch of so many commands that waits `since` then; `done` hears what becomes of it.
+    pub fn push(&self, batch: Bytes, commands: usize, since: Instant, done: Done) {
         let mut state = self.inner.state.lock();
         let remote = matches!(done, Done::Remote { .. });
         if remote && state.waiting_bytes >= self.inner.limits.waiting_bytes_max {
@@ -164,7 +166,8 @@ impl Packer {
             return done.tell(Verdict::Refused(busy));
         }
         state.waiting_bytes += batch.len();
-        state.waiting.push_back(Waiting { batch, since, done });
+        state.waiting_commands += commands;
+        state.waiting.push_back(Waiting { batch, commands, since, done });
         self.pump(&mut state);
     }
 
@@ -197,7 +200,8 @@ impl Packer {
             && state.in_flight < self.inner.limits.entries_in_flight_max
         {
             let early = (oldest.since + GATHER_MAX).saturating_duration_since(Instant::now());
-            if state.in_flight > 0 && !early.is_zero() {
+            let are_few = state.waiting_commands < ENOUGH_COMMANDS;
+            if state.in_flight > 0 && are_few && !early.is_zero() {
                 return self.pump_after(early, state);
             }
             let stages = &self.inner.telemetry.write;
@@ -292,12 +296,13 @@ impl State {
         let mut entry = BytesMut::with_capacity(self.waiting_bytes.min(bytes_max) + 64);
         head.encode_raw(&mut entry);
         let mut waiters = Vec::with_capacity(self.waiting.len());
-        while let Some(Waiting { batch, since, done }) = self
+        while let Some(Waiting { batch, commands, since, done }) = self
             .waiting
             .pop_front_if(|w| waiters.is_empty() || entry.len() + w.batch.len() <= bytes_max)
         {
             queue.record(since.elapsed());
             self.waiting_bytes -= batch.len();
+            self.waiting_commands -= commands;
             encode_key(4, WireType::LengthDelimited, &mut entry);
             encode_varint(batch.len() as u64, &mut entry);
             entry.put(batch);

@@ -30,23 +30,24 @@ pub fn serve(
     clients.spawn(async move {
         // The end of the stream or its breaking: the sender sees to what is unanswered.
         while let Ok(Some(request)) = batches.message().await {
-            let Some(sequence) = check(&request, &cluster, node) else { return };
+            let Some((sequence, commands)) = check(&request, &cluster, node) else { return };
             let done = Done::Remote { sequence, answers: answers.clone() };
-            packer.push(request.batch, crate::clock::now(), done);
+            packer.push(request.batch, commands, crate::clock::now(), done);
         }
     });
     Box::pin(UnboundedReceiverStream::new(replies).map(Ok))
 }
 
-/// The number of a batch that is meant for this node; none when it is not. All of the batch is decoded,
-/// though nothing else is needed: what no replica can decode must not get into the log, where it would
+/// The number of a batch that is meant for this node, and how many commands it has; none when it is not. All of
+/// the batch is decoded: what no replica can decode must not get into the log, where it would
 /// end them all, at every start.
-fn check(request: &ForwardRequest, cluster: &[u8], node: NodeId) -> Option<u64> {
+fn check(request: &ForwardRequest, cluster: &[u8], node: NodeId) -> Option<(u64, usize)> {
     let Route { cluster: theirs, target, .. } = request.route.as_ref()?;
     if theirs != cluster || *target != node {
         return None;
     }
-    Batch::decode(request.batch.clone()).ok()?.origin.map(|origin| origin.sequence)
+    let batch = Batch::decode(request.batch.clone()).ok()?;
+    Some((batch.origin?.sequence, batch.items.len()))
 }
 
 #[cfg(test)]
@@ -64,7 +65,7 @@ mod tests {
         };
         let origin = Some(Origin { sequence: 7, ..Origin::default() });
         let whole = Batch { origin, items: vec![Item::default()] }.encode_to_vec();
-        assert_eq!(check(&request(whole.clone()), &Bytes::new(), 2), Some(7));
+        assert_eq!(check(&request(whole.clone()), &Bytes::new(), 2), Some((7, 1)));
         assert_eq!(check(&request(whole.clone()), &Bytes::new(), 3), None, "for another node");
         // An item of one byte, which announces a number.
         let broken = [whole, vec![0x12, 1, 0x08]].concat();
