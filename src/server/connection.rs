@@ -13,10 +13,8 @@ use tokio::net::TcpStream;
 use tokio::task::coop;
 
 use super::blocking::keys_of;
-use super::limits::{
-    FREE_BYTES, RUN_BYTES_MAX, RUN_COMMANDS_MAX, RUN_TIME_MAX, RUN_WORDS_MAX, RUN_WORDS_MIN,
-    WRITE_BYTES,
-};
+use super::limits::{FREE_BYTES, RUN_BYTES_MAX, RUN_COMMANDS_MAX, WRITE_BYTES};
+use super::pace::Pace;
 use super::wire::Wire;
 use super::{Client, Server, admin, no_room, now, reads};
 use crate::commands::{AdminVerb, Command};
@@ -31,8 +29,7 @@ pub struct Connection {
     pub(super) session: Session,
     decoder: Decoder,
     run: Run,
-    /// How many words a run of writes may have.
-    run_words_max: usize,
+    pace: Pace,
     closing: bool,
     place: Place,
     /// Nobody sees it any more when it ends, also by a panic of its task.
@@ -59,7 +56,6 @@ enum Run {
     Reads(Reads),
 }
 
-#[derive(Default)]
 struct Writes {
     commands: Vec<&'static Command>,
     items: Vec<Item>,
@@ -68,6 +64,11 @@ struct Writes {
 }
 
 impl Writes {
+    fn new(room: usize) -> Self {
+        let (commands, items) = (Vec::with_capacity(room), Vec::with_capacity(room));
+        Self { commands, items, bytes: 0, words: 0 }
+    }
+
     fn push(&mut self, command: &'static Command, item: Item) {
         for request in &item.requests {
             self.bytes += bytes_of(&request.args);
@@ -81,15 +82,8 @@ impl Writes {
         let is_long = self.items.len() >= RUN_COMMANDS_MAX || self.words >= words_max;
         is_long || self.bytes >= RUN_BYTES_MAX
     }
-
-    /// How many words the next ones may have, if these took so long.
-    fn next_words_max(&self, took: Duration) -> usize {
-        let words = if took > RUN_TIME_MAX { self.words / 2 } else { self.words * 2 };
-        words.clamp(RUN_WORDS_MIN, RUN_WORDS_MAX)
-    }
 }
 
-#[derive(Default)]
 struct Reads {
     queries: Vec<Query>,
     bytes: usize,
@@ -130,7 +124,7 @@ impl Connection {
             session,
             decoder,
             run: Run::Empty,
-            run_words_max: RUN_WORDS_MAX,
+            pace: Pace::default(),
             closing: false,
             place: Place::Clients,
         }
@@ -244,7 +238,6 @@ impl Connection {
 
     async fn request(&mut self, request: Request) -> io::Result<()> {
         let protocol = self.session.protocol();
-        let begun = self.wire.begin();
         if is_http(&request) {
             return self.refuse_http().await;
         }
@@ -255,8 +248,10 @@ impl Connection {
             self.flush_as(protocol).await?;
         }
         self.wire.is_heard = is_heard;
+        // What joins a run is timed with that.
+        let finished = self.session.take_finished().map(|finished| (finished, self.wire.begin()));
         self.carry_out(plan).await?;
-        if let Some(finished) = self.session.take_finished() {
+        if let Some((finished, begun)) = finished {
             self.account_finished(&finished, self.wire.took(begun));
         }
         if self.wire.output.len() >= WRITE_BYTES { self.wire.push().await } else { Ok(()) }
@@ -356,11 +351,11 @@ impl Connection {
         if !matches!(&self.run, Run::Writes(writes) if !self.would_overtake(writes, command, &item))
         {
             self.flush().await?;
-            self.run = Run::Writes(Writes::default());
+            self.run = Run::Writes(Writes::new(self.requests_ahead()));
         }
         let Run::Writes(writes) = &mut self.run else { return Ok(()) };
         writes.push(command, item);
-        if writes.is_full(self.run_words_max) { self.flush().await } else { Ok(()) }
+        if writes.is_full(self.pace.words_max()) { self.flush().await } else { Ok(()) }
     }
 
     /// Whether a write might take what those before it have brought for a client that waits.
@@ -373,11 +368,17 @@ impl Connection {
     async fn join_reads(&mut self, query: Query) -> io::Result<()> {
         if !matches!(self.run, Run::Reads(_)) {
             self.flush().await?;
-            self.run = Run::Reads(Reads::default());
+            self.run =
+                Run::Reads(Reads { queries: Vec::with_capacity(self.requests_ahead()), bytes: 0 });
         }
         let Run::Reads(reads) = &mut self.run else { return Ok(()) };
         reads.push(query);
         if reads.is_full() { self.flush().await } else { Ok(()) }
+    }
+
+    /// For about how many requests a run needs room that begins now.
+    fn requests_ahead(&self) -> usize {
+        if self.wire.input.is_empty() { 1 } else { 16 }
     }
 
     async fn flush(&mut self) -> io::Result<()> {
@@ -401,7 +402,7 @@ impl Connection {
         let replies = self.write(&writes.items).await;
         let took = begun.elapsed();
         self.server.telemetry.write.total.record(took);
-        self.run_words_max = writes.next_words_max(took);
+        self.pace.note(writes.words, took);
         let each = took / replies.len().max(1) as u32;
         for (reply, command) in replies.iter().zip(&writes.commands) {
             self.wire.reply(reply, protocol);

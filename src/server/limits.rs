@@ -1,17 +1,9 @@
 //! Bounds of one connection's turn.
 
-use std::time::Duration;
-
 /// Commands of one hand-over to the log, and reads under one view.
 pub const RUN_COMMANDS_MAX: usize = 1024;
 /// Bytes of one hand-over to the log, unless one command is larger.
 pub const RUN_BYTES_MAX: usize = 1 << 20;
-/// Words of one hand-over to the log, unless one command has more, as long as it does not take long.
-pub const RUN_WORDS_MAX: usize = 4096;
-/// The same where it does.
-pub const RUN_WORDS_MIN: usize = 512;
-/// Others wait for a hand-over that takes longer than this: the next one is to be shorter.
-pub const RUN_TIME_MAX: Duration = Duration::from_millis(4);
 /// A reply of more elements is encoded where no other client waits.
 pub const ELEMENTS_MAX: usize = 10_000;
 /// Replies are written once this many bytes of them are ready, and at the end of a turn.

@@ -23,6 +23,7 @@ mod long;
 mod long_reads;
 mod look;
 mod observers;
+mod pace;
 mod pause;
 mod pubsub;
 mod pushes;
