@@ -108,26 +108,26 @@ impl Table {
 #[derive(PartialEq, Eq)]
 struct Name {
     len: usize,
-    bytes: [u8; NAME_BYTES],
+    words: [u64; NAME_BYTES / 8],
 }
 
 impl Name {
     /// `None` if no row has so long a name.
     fn of(name: &[u8]) -> Option<Self> {
-        let mut bytes = [0; NAME_BYTES];
-        bytes.get_mut(..name.len())?.copy_from_slice(name);
-        bytes.make_ascii_lowercase();
-        Some(Self { len: name.len(), bytes })
+        let mut words = [0; NAME_BYTES / 8];
+        let add = |word: u64, byte: &u8| word << 8 | u64::from(byte.to_ascii_lowercase());
+        for (at, bytes) in name.chunks(8).enumerate() {
+            *words.get_mut(at)? = bytes.iter().fold(0, add);
+        }
+        Some(Self { len: name.len(), words })
     }
 
     /// Multiplications that do not wait for one another.
     fn bucket(&self) -> usize {
         const FACTORS: [u64; NAME_BYTES / 8] =
             [0x9e37_79b9_7f4a_7c15, 0xc2b2_ae3d_27d4_eb4f, 0x1656_67b1_9e37_79f9];
-        let (words, _) = self.bytes.as_chunks::<8>();
-        let hash = words.iter().zip(FACTORS).fold(0, |hash: u64, (word, factor)| {
-            hash ^ u64::from_le_bytes(*word).wrapping_mul(factor)
-        });
+        let products = self.words.iter().zip(FACTORS).map(|(word, by)| word.wrapping_mul(by));
+        let hash = products.fold(0, |hash, product| hash ^ product);
         (hash >> 40) as usize % BUCKETS
     }
 }

@@ -121,7 +121,7 @@ impl Sessions {
 /// The answers of a batch as they are kept: encoded, or nothing if that is too long. What is too long is not
 /// encoded to find that out.
 fn kept(answers: &[Reply]) -> Bytes {
-    let mut encoded = BytesMut::new();
+    let mut encoded = BytesMut::with_capacity((16 * answers.len()).min(ANSWER_BYTES_MAX));
     for answer in answers {
         if answer.held_bytes() > HELD_BYTES_MAX {
             return Bytes::new();
