@@ -89,7 +89,7 @@ fn length_header(kind: u8, length: usize, out: &mut BytesMut) {
     header(kind, i64::try_from(length).expect("lengths in memory are below 2^63"), out);
 }
 
-fn bulk(kind: u8, bytes: &[u8], out: &mut BytesMut) {
+pub(crate) fn bulk(kind: u8, bytes: &[u8], out: &mut BytesMut) {
     out.reserve(bytes.len() + 32);
     length_header(kind, bytes.len(), out);
     out.extend_from_slice(bytes);

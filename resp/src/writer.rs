@@ -13,13 +13,15 @@ use std::ops::ControlFlow;
 
 use bytes::BytesMut;
 
-use crate::encode::{encode, header};
+use crate::encode::{bulk, encode, header};
 use crate::reply::{Protocol, Reply};
 
 /// A piece is handed over as soon as it has so many bytes.
 pub const PIECE_BYTES: usize = 64 * 1024;
 /// What the last part of a piece may exceed that by before the piece has to grow.
 const SPARE_BYTES: usize = 4 * 1024;
+/// Most replies are no longer.
+const FIRST_BYTES: usize = 512;
 
 /// Takes a piece, and hears how many bytes more are held, by whoever gives them, until they are taken as well.
 /// Breaks when there is nobody to take more.
@@ -49,7 +51,7 @@ impl<'a> ReplyWriter<'a> {
     pub fn new(protocol: Protocol, hand_over: HandOver<'a>) -> Self {
         Self {
             protocol,
-            piece: BytesMut::new(),
+            piece: BytesMut::with_capacity(FIRST_BYTES),
             given: 0,
             parts_left: 0,
             bytes_left: 0,
@@ -124,6 +126,11 @@ impl<'a> ReplyWriter<'a> {
 
     /// Gives a string that is held already.
     pub fn bulk(&mut self, bytes: &[u8]) -> ControlFlow<()> {
+        if bytes.len() <= FIRST_BYTES {
+            self.begin(0);
+            bulk(b'$', bytes, &mut self.piece);
+            return self.pass_on();
+        }
         self.holding(bytes.len(), |out| {
             out.string(bytes.len() as u64);
             out.all_bytes(bytes)

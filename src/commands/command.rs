@@ -27,6 +27,9 @@ pub trait Local: Parse {
 
 /// Answers from one consistent state.
 pub trait Read: Parse {
+    /// Whether a short answer, too, is given sooner than it is read and then encoded.
+    const GIVES_FASTER: bool = false;
+
     /// The answer.
     fn read(&self, view: &View<'_>) -> Result<Reply>;
 
@@ -89,6 +92,8 @@ pub enum Handler {
         read: fn(&View<'_>, &mut Args<'_>) -> Result<Reply>,
         /// Parses and answers piece by piece.
         give: fn(&View<'_>, &mut Args<'_>, &mut ReplyWriter<'_>) -> Result<()>,
+        /// See [`Read::GIVES_FASTER`].
+        gives_faster: bool,
     },
     /// See [`Sample`].
     Sample {
@@ -229,6 +234,7 @@ impl Command {
             check: check::<C>,
             read: |view, args| parse::<C>(args)?.read(view),
             give: |view, args, out| parse::<C>(args)?.give(view, out),
+            gives_faster: C::GIVES_FASTER,
         };
         Self::row(name, arity, keys, handler)
     }

@@ -8,20 +8,21 @@
 //! gone never comes back, on any node.
 
 use std::io;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use proto::log::v1::Item;
 use raft::ReadError;
-use resp::{Protocol, Reply, ReplyError};
+use resp::{Protocol, Reply, ReplyError, ReplyWriter};
 use storage::{Lookups, View};
 
 use super::long_reads::{self, Outlet};
 use super::look::{self, LOG_TIME, Looks, Next, push_time};
 use super::wire::Wire;
 use super::{Replica, Server};
-use crate::commands;
+use crate::commands::{self, Handler};
 use crate::keyspace;
 use crate::session::Query;
 
@@ -67,8 +68,21 @@ struct Reading<'a> {
 
 /// What a look has found, and why it ended.
 struct Look {
-    replies: Vec<Reply>,
+    replies: Vec<Answer>,
     then: Next,
+}
+
+/// The answer to a query.
+enum Answer {
+    Reply(Reply),
+    /// One that is no error, as the client is to get it.
+    Encoded(BytesMut),
+}
+
+impl From<ReplyError> for Answer {
+    fn from(error: ReplyError) -> Self {
+        Self::Reply(Reply::Error(error))
+    }
 }
 
 impl Reading<'_> {
@@ -77,7 +91,7 @@ impl Reading<'_> {
         let mut looks = Looks::new(&replica);
         let mut rest = queries;
         while !rest.is_empty() {
-            let Look { replies, then } = look(self.server, &mut looks, rest);
+            let Look { replies, then } = look(self.server, &mut looks, rest, self.protocol);
             for (query, reply) in rest.iter().zip(&replies) {
                 self.give(query, reply).await?;
                 looks.begin_answer();
@@ -100,7 +114,7 @@ impl Reading<'_> {
     }
 
     async fn refuse(&mut self, queries: &[Query], error: ReplyError) -> io::Result<()> {
-        let error = Reply::Error(error);
+        let error = error.into();
         for query in queries {
             self.give(query, &error).await?;
         }
@@ -108,21 +122,31 @@ impl Reading<'_> {
     }
 
     /// Puts a reply where it is to be written from, once there is room for it.
-    async fn give(&mut self, query: &Query, reply: &Reply) -> io::Result<()> {
+    async fn give(&mut self, query: &Query, reply: &Answer) -> io::Result<()> {
         let start = self.wire.output.len();
-        self.wire.reply(reply, self.protocol);
+        self.put(reply);
         let end = self.wire.output.len();
-        if reply.is_error() {
+        if matches!(reply, Answer::Reply(Reply::Error(_))) {
             self.server.telemetry.failed(query.command.id);
         }
         if self.wire.is_heard && !self.wire.admit(start) {
             // Those before it must be taken first.
             let has_room = self.wire.make_room(end - start).await?;
-            let refusal = Reply::Error(super::no_room());
+            let refusal = super::no_room().into();
             let reply = if has_room { reply } else { &refusal };
-            self.wire.reply(reply, self.protocol);
+            self.put(reply);
         }
         Ok(())
+    }
+
+    fn put(&mut self, answer: &Answer) {
+        match answer {
+            Answer::Reply(reply) => self.wire.reply(reply, self.protocol),
+            Answer::Encoded(bytes) if self.wire.is_heard => {
+                self.wire.output.extend_from_slice(bytes)
+            }
+            Answer::Encoded(_) => {}
+        }
     }
 
     /// Answers a query that takes long.
@@ -143,7 +167,7 @@ impl Reading<'_> {
         let (replica, name) = (&self.replica, query.command.name);
         match long_reads::relay(self.server, replica, name, self.wire, give).await? {
             Ok(()) => Ok(()),
-            Err(error) => self.give(query, &Reply::Error(error)).await,
+            Err(error) => self.give(query, &error.into()).await,
         }
     }
 }
@@ -221,7 +245,7 @@ fn unreadable(error: &ReadError) -> ReplyError {
 }
 
 /// Answers queries from one state for as long as a look may take.
-fn look(server: &Server, looks: &mut Looks<'_>, queries: &[Query]) -> Look {
+fn look(server: &Server, looks: &mut Looks<'_>, queries: &[Query], protocol: Protocol) -> Look {
     let seed: u64 = rand::random();
     let mut replies = Vec::with_capacity(queries.len().min(LOOK_STEPS as usize / 500));
     let then = looks.look(queries[0].db, |view| {
@@ -230,7 +254,11 @@ fn look(server: &Server, looks: &mut Looks<'_>, queries: &[Query]) -> Look {
             if query.db != view.db() {
                 view.select(query.db);
             }
-            let reply = answer_one(view, query, seed.wrapping_add(replies.len() as u64));
+            let seed = seed.wrapping_add(replies.len() as u64);
+            let reply = match query.command.handler {
+                Handler::Read { gives_faster: true, .. } => encode_one(view, query, protocol),
+                _ => Answer::Reply(answer_one(view, query, seed)),
+            };
             then = Next::after(view);
             if then != Next::Look {
                 break;
@@ -262,6 +290,21 @@ fn count(server: &Server, Lookups { hits, misses }: Lookups) {
 pub fn answer_one(view: &View<'_>, query: &Query, seed: u64) -> Reply {
     let answer = query.command.answer(view, &query.request, seed);
     answer.unwrap_or_else(|error| reply_of(view, error))
+}
+
+/// The same without a reply in between.
+fn encode_one(view: &View<'_>, query: &Query, protocol: Protocol) -> Answer {
+    let mut encoded = BytesMut::new();
+    let mut keep = |piece, _| {
+        encoded.unsplit(piece);
+        ControlFlow::Continue(())
+    };
+    let mut out = ReplyWriter::new(protocol, &mut keep);
+    let given = query.command.give(view, &query.request, 0, &mut out);
+    match given.and_then(|()| out.finish(Ok(()))) {
+        Ok(()) => Answer::Encoded(encoded),
+        Err(error) => Answer::Reply(reply_of(view, error)),
+    }
 }
 
 /// What a client hears of an error; nothing, if the view was cut short: then the query is repeated.

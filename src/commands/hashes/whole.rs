@@ -18,6 +18,8 @@ impl Parse for HGetAll {
 }
 
 impl Read for HGetAll {
+    const GIVES_FASTER: bool = true;
+
     fn read(&self, view: &View<'_>) -> Result<Reply> {
         let pair = |field, value| (Reply::Bulk(field), Reply::Bulk(value));
         Ok(Reply::Map(each(view, &self.0, pair)?))
@@ -26,9 +28,9 @@ impl Read for HGetAll {
     fn give(&self, view: &View<'_>, out: &mut ReplyWriter<'_>) -> Result<()> {
         let hash = view.hash(&self.0)?;
         out.map(hash.len() as usize);
-        Ok(hash.for_each(0..hash.len(), |field, value| {
-            out.bulk(&field)?;
-            out.bulk(&value)
+        Ok(hash.visit(|field, value| {
+            out.bulk(field)?;
+            out.bulk(value)
         })?)
     }
 }
@@ -43,6 +45,8 @@ impl Parse for HKeys {
 }
 
 impl Read for HKeys {
+    const GIVES_FASTER: bool = true;
+
     fn read(&self, view: &View<'_>) -> Result<Reply> {
         Ok(Reply::Array(each(view, &self.0, |field, _| Reply::Bulk(field))?))
     }
@@ -50,7 +54,7 @@ impl Read for HKeys {
     fn give(&self, view: &View<'_>, out: &mut ReplyWriter<'_>) -> Result<()> {
         let hash = view.hash(&self.0)?;
         out.array(hash.len() as usize);
-        Ok(hash.for_each(0..hash.len(), |field, _| out.bulk(&field))?)
+        Ok(hash.visit(|field, _| out.bulk(field))?)
     }
 }
 
@@ -64,6 +68,8 @@ impl Parse for HVals {
 }
 
 impl Read for HVals {
+    const GIVES_FASTER: bool = true;
+
     fn read(&self, view: &View<'_>) -> Result<Reply> {
         Ok(Reply::Array(each(view, &self.0, |_, value| Reply::Bulk(value))?))
     }
@@ -71,14 +77,14 @@ impl Read for HVals {
     fn give(&self, view: &View<'_>, out: &mut ReplyWriter<'_>) -> Result<()> {
         let hash = view.hash(&self.0)?;
         out.array(hash.len() as usize);
-        Ok(hash.for_each(0..hash.len(), |_, value| out.bulk(&value))?)
+        Ok(hash.visit(|_, value| out.bulk(value))?)
     }
 }
 
 /// What `f` makes of each field and its value.
 fn each<T>(view: &View<'_>, key: &[u8], f: impl Fn(Bytes, Bytes) -> T) -> Result<Vec<T>> {
     let hash = view.hash(key)?;
-    let mut all = Vec::with_capacity(hash.len() as usize);
+    let mut all = Vec::new();
     hash.for_each(0..hash.len(), |field, value| {
         all.push(f(field, value));
         ControlFlow::Continue(())

@@ -23,6 +23,8 @@ impl Parse for LRange {
 }
 
 impl Read for LRange {
+    const GIVES_FASTER: bool = true;
+
     fn read(&self, view: &View<'_>) -> Result<Reply> {
         let list = view.list(&self.key)?;
         let mut elements = Vec::new();
@@ -37,6 +39,6 @@ impl Read for LRange {
         let list = view.list(&self.key)?;
         let range = between(self.start, self.stop, list.len());
         out.array((range.end - range.start) as usize);
-        Ok(list.for_each(range, |element| out.bulk(&element))?)
+        Ok(list.visit(range, |element| out.bulk(element))?)
     }
 }

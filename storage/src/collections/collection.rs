@@ -239,7 +239,18 @@ impl Collection {
         range: Range<u64>,
         f: impl FnMut(Bytes, Bytes) -> ControlFlow<()>,
     ) -> Result<()> {
-        self.elements.walk(pages, &self.home, (range.start..range.end.min(self.len), self.len), f)
+        self.elements.walk(pages, &self.home, (range, self.len), f)
+    }
+
+    /// As [`Collection::walk`], for whoever keeps nothing.
+    pub fn visit(
+        &self,
+        pages: &dyn Pages,
+        range: Range<u64>,
+        mut f: impl FnMut(&[u8], &[u8]) -> ControlFlow<()>,
+    ) -> Result<()> {
+        let among = (range, self.len);
+        self.elements.visit(pages, &self.home, among, |_| (), |(), key, value| f(key, value))
     }
 
     /// As [`Collection::walk`], from the last element of the range to the first.
@@ -249,12 +260,7 @@ impl Collection {
         range: Range<u64>,
         f: impl FnMut(Bytes, Bytes) -> ControlFlow<()>,
     ) -> Result<()> {
-        self.elements.walk_back(
-            pages,
-            &self.home,
-            (range.start..range.end.min(self.len), self.len),
-            f,
-        )
+        self.elements.walk_back(pages, &self.home, (range, self.len), f)
     }
 
     /// As [`Collection::walk`], through the members of a large sorted set by their hashes.

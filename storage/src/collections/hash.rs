@@ -5,7 +5,7 @@ use std::ops::{ControlFlow, Range};
 use bytes::Bytes;
 
 use super::collection::{Collection, Open};
-use super::members::hashed;
+use super::members::{HASH_BYTES, hashed};
 use super::tree::Pages;
 use crate::Millis;
 use crate::error::Result;
@@ -105,6 +105,15 @@ impl Hash<'_> {
             index += 1;
             f(self.now.name_in(key), value)
         })
+    }
+
+    /// As [`Hash::for_each`] over all fields, and faster, for whoever keeps nothing.
+    pub fn visit(&self, mut f: impl FnMut(&[u8], &[u8]) -> ControlFlow<()>) -> Result<()> {
+        if self.expired > 0 {
+            return self.for_each(0..self.len(), |field, value| f(&field, &value));
+        }
+        let name = if self.now.encoding == Encoding::Hashtable { HASH_BYTES } else { 0 };
+        self.now.visit(self.pages, 0..self.len(), |key, value| f(&key[name..], value))
     }
 
     /// Calls `f` with about `count` fields from a cursor on, and returns the next cursor. Both start

@@ -66,6 +66,15 @@ impl List<'_> {
         self.now.walk(self.pages, range, |_, value| f(value))
     }
 
+    /// As [`List::for_each`], and faster, for whoever keeps nothing.
+    pub fn visit(
+        &self,
+        range: Range<u64>,
+        mut f: impl FnMut(&[u8]) -> ControlFlow<()>,
+    ) -> Result<()> {
+        self.now.visit(self.pages, range, |_, value| f(value))
+    }
+
     /// As [`List::for_each`], from the last one to the first.
     pub fn for_each_back(
         &self,

@@ -13,7 +13,7 @@ use crate::error::Result;
 use crate::header::{Encoding, integer};
 
 /// Bytes of a hash at the beginning of a key: enough to spread the names, which follow.
-const HASH_BYTES: usize = 4;
+pub(super) const HASH_BYTES: usize = 4;
 
 /// The key of a name in a large collection.
 pub(super) fn hashed(pages: &dyn Pages, name: &[u8]) -> Vec<u8> {

@@ -251,18 +251,32 @@ impl Tree {
         &self,
         pages: &dyn Pages,
         home: &Home,
-        (range, len): (Range<u64>, u64),
+        among: (Range<u64>, u64),
         mut f: impl FnMut(Bytes, Bytes) -> ControlFlow<()>,
     ) -> Result<()> {
-        let (mut index, steps) = (range.start, pages.steps());
-        while index < range.end {
+        self.visit(pages, home, among, Row::share, |shared, key, value| {
+            f(shared.slice_ref(key), shared.slice_ref(value))
+        })
+    }
+
+    /// The same with elements that are only lent, and what `of_row` has made of the row in which they are.
+    pub fn visit<R>(
+        &self,
+        pages: &dyn Pages,
+        home: &Home,
+        (range, len): (Range<u64>, u64),
+        of_row: impl Fn(&Row) -> R,
+        mut f: impl FnMut(&R, &[u8], &[u8]) -> ControlFlow<()>,
+    ) -> Result<()> {
+        let (mut index, end, steps) = (range.start, range.end.min(len), pages.steps());
+        while index < end {
             let Place { leaf, at, .. } = self.at(pages, home, index, len)?;
-            let (page, shared) = (leaf.page(), leaf.row.share());
-            let until = page.len.min(at.saturating_add((range.end - index) as usize));
+            let (page, row) = (leaf.page(), of_row(&leaf.row));
+            let until = page.len.min(at.saturating_add((end - index) as usize));
             for at in at..until {
                 let (key, value) = page.element(at);
                 steps.pass(key.len() + value.len())?;
-                if f(shared.slice_ref(key), shared.slice_ref(value)).is_break() {
+                if f(&row, key, value).is_break() {
                     return Ok(());
                 }
             }
@@ -279,7 +293,7 @@ impl Tree {
         (range, len): (Range<u64>, u64),
         mut f: impl FnMut(Bytes, Bytes) -> ControlFlow<()>,
     ) -> Result<()> {
-        let (mut end, steps) = (range.end, pages.steps());
+        let (mut end, steps) = (range.end.min(len), pages.steps());
         while range.start < end {
             let Place { leaf, at, .. } = self.at(pages, home, end - 1, len)?;
             let (page, shared) = (leaf.page(), leaf.row.share());
