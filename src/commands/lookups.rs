@@ -7,6 +7,7 @@ use std::borrow::Cow;
 use std::sync::OnceLock;
 
 use bytes::Bytes;
+use resp::number;
 use storage::Lookup;
 
 use super::introspection::syntax::{self, Argument};
@@ -32,20 +33,21 @@ pub fn lookups<'r>(db: u32, request: &'r [Bytes]) -> impl Iterator<Item = Lookup
     let keys =
         move || command.into_iter().flat_map(move |it| it.keys_of(request)).map(|(key, _)| key);
     let place = command.map_or(Place::Nowhere, place_of);
-    let named = keys()
-        .next()
-        .into_iter()
-        .flat_map(move |key| place.words(request.len()).map(move |at| (key, request.get(at))));
-    let lookup = move |key: &'r Bytes, name: Option<&'r Bytes>| Lookup {
-        db,
-        key: Cow::Borrowed(key),
-        name: name.map(|name| &name[..]),
+    let of_key =
+        move |key: &'r Bytes| Lookup { db, key: Cow::Borrowed(key), name: None, score: None };
+    let of_name = move |key, at: usize| {
+        let score = request.get(at - 1).filter(|_| place == Place::SCORED);
+        let name = request.get(at).map(|name| &name[..]);
+        Lookup { name, score: score.and_then(|it| number::parse_f64(it)), ..of_key(key) }
     };
-    let keys = keys().map(move |key| lookup(key, None));
-    keys.chain(named.map(move |(key, name)| lookup(key, name)))
+    let named = move |key| place.words(request.len()).map(move |at| of_name(key, at));
+    keys().map(of_key).chain(keys().take(1).flat_map(named))
 }
 
 impl Place {
+    /// score member [score member ...]
+    const SCORED: Self = Self::InGroups { words: 2, at: 1 };
+
     /// The places in a request of so many words.
     fn words(self, len: usize) -> impl Iterator<Item = usize> {
         let (begin, end, step) = match self {

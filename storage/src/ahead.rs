@@ -43,6 +43,8 @@ pub struct Lookup<'r> {
     pub key: Cow<'r, [u8]>,
     /// And there, which field or member.
     pub name: Option<&'r [u8]>,
+    /// The score that the member is going to get.
+    pub score: Option<f64>,
 }
 
 /// How long it has taken lately to read a row from RocksDB: a moving mean, in nanoseconds.
@@ -103,7 +105,7 @@ impl Lookup<'_> {
         // Nobody waits to change what is published while a transaction is open.
         let view = View::published(core, self.db, 0);
         // If it is a fault, whoever looks for the row will meet it.
-        let _ = look_up(&view, &self.key, self.name);
+        let _ = look_up(&view, self);
     }
 }
 
@@ -166,12 +168,17 @@ mod tests {
         drop(store);
 
         let store = Store::open(dir.path(), &options, &Shared::new(64 << 20)).expect("opens");
-        let of_strings =
-            names.iter().map(|name| Lookup { db: 0, key: name.as_bytes().into(), name: None });
+        let of_strings = names.iter().map(|name| Lookup {
+            db: 0,
+            key: name.as_bytes().into(),
+            name: None,
+            score: None,
+        });
         let of_members = names.iter().map(|name| Lookup {
             db: 0,
             key: b"set".into(),
             name: Some(name.as_bytes()),
+            score: None,
         });
         let lookups: Vec<_> = of_strings.chain(of_members).collect();
         let mut txn = store.begin();

@@ -227,6 +227,7 @@ fn read_ahead(view: &View<'_>, elements: &[Bytes], patterns: &[Pattern]) {
             db: view.db(),
             key: key.into(),
             name: field.map(|field| &field[..]),
+            score: None,
         })
     });
     view.read_ahead(elements.len() * patterns.len(), lookups);

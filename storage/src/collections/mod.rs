@@ -46,6 +46,7 @@ pub use sorted_set::{SortedSet, SortedSetMut};
 pub use stream::{Consumer, Fields, Group, Pending, Stream, StreamFacts, StreamId, StreamMut};
 pub(crate) use tree::Pages;
 
+use crate::ahead::Lookup;
 use crate::error::{Result, damaged};
 use crate::header::Kind;
 use crate::layout::Home;
@@ -55,12 +56,16 @@ use crate::view::View;
 
 /// Looks for a key, and for a field or member there as if to change it: [`crate::ahead`] is about what that
 /// leaves in memory.
-pub(crate) fn look_up(view: &View<'_>, key: &[u8], name: Option<&[u8]>) -> Result<()> {
+pub(crate) fn look_up(view: &View<'_>, Lookup { key, name, score, .. }: &Lookup<'_>) -> Result<()> {
     let Some((row, entry)) = view.entry(key)? else { return Ok(()) };
     let Some(name) = name else { return Ok(()) };
     match entry.header.kind {
         Kind::SortedSet => {
-            SortedSet::of(view, Collection::decode(&row, &entry)?).rank(name)?;
+            let now = Collection::decode(&row, &entry)?;
+            let old = SortedSet::of(view, now.clone()).score(name)?;
+            for score in old.into_iter().chain(*score) {
+                now.find(view, &sorted_set::key_of(score, name))?;
+            }
         }
         Kind::Hash | Kind::Set => {
             Collection::decode(&row, &entry)?.find_name(view, name)?;
