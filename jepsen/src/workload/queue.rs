@@ -31,8 +31,14 @@ impl Queue {
 }
 
 impl Workload for Queue {
-    fn next(&self, _process: u64, rng: &mut ChaCha8Rng) -> Invocation {
-        if rng.random_bool(if self.blocks { 0.55 } else { 0.45 }) {
+    fn next(&self, process: u64, rng: &mut ChaCha8Rng) -> Invocation {
+        // Some never wait, or all would in the end.
+        let dequeues = match (self.blocks, process % 3) {
+            (false, _) => 0.45,
+            (true, 0) => 0.0,
+            (true, _) => 0.9,
+        };
+        if rng.random_bool(dequeues) {
             return Invocation::new("dequeue", Value::Nil);
         }
         Invocation::new("enqueue", Value::Int(self.next.fetch_add(1, Ordering::SeqCst)))

@@ -45,8 +45,12 @@ fn a_history_tells_its_workload() {
         let events = invocations.into_iter().flat_map(|i| operation(i.f, i.value, done(i.f)));
         let history = History { events: events.collect() };
         let name = Row::inferred(&history).map(|row| row.name);
-        // What differs between these two is not in the history, and neither in who judges it.
-        let wanted = if row.name == "single" { "append" } else { row.name };
+        // What differs between these is not in the history, and neither in who judges it.
+        let wanted = match row.name {
+            "single" => "append",
+            "blocking" => "queue",
+            name => name,
+        };
         assert_eq!(name, Some(wanted));
     }
     let adds = History { events: operation("add", Value::Int(1), Value::Int(1)).to_vec() };
