@@ -102,6 +102,8 @@ fn splice(page: &mut Vec<u8>, gone: Range<usize>, come: Page<'_>) -> Option<()> 
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use proptest::prelude::*;
 
     use super::*;
@@ -133,7 +135,7 @@ mod tests {
 
         #[test]
         fn keys_that_come_and_go_here_and_there_are_short_edits(
-            old in prop::collection::btree_set(any::<u8>(), 150..200),
+            old in prop::collection::vec(any::<u8>(), 300).prop_map(BTreeSet::from_iter),
             changed in prop::collection::btree_set(any::<u8>(), 0..8),
         ) {
             let keyed = |keys: Vec<&u8>| {
