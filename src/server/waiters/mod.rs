@@ -8,7 +8,7 @@
 //! * The queues decide the order and nothing else. What is popped is the answer to a write, which is applied once;
 //!   nothing is popped for a node that does not ask.
 //! * Every change after a vain attempt that could serve it wakes that waiter, or one before it.
-//! * A node that does not take its turn within `TURN_MAX` holds up nobody any longer.
+//! * Who does not take its turn within `TURN_MAX` holds up nobody any longer.
 
 mod queues;
 #[cfg(test)]

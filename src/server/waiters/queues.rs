@@ -43,7 +43,7 @@ struct Queue {
     waiters: BTreeMap<u64, u64>,
     /// For how many of them there may be something.
     ready: u64,
-    /// The waiter at another node whose turn it is, and since when.
+    /// The waiter whose turn it is, and since when.
     turn: Option<(u64, Instant)>,
     holds: Vec<Hold>,
 }
@@ -181,6 +181,7 @@ impl Queues {
     fn note(&mut self, db: u32, key: &[u8], now: Option<(Kind, u64)>) {
         let Some(queues) = self.dbs.get_mut(&db).and_then(|keys| keys.get_mut(key)) else { return };
         for (want, queue) in queues {
+            let before = queue.ready;
             queue.ready = match (want, now) {
                 (Want::Element, Some((Kind::List, len))) => len,
                 (Want::Member, Some((Kind::SortedSet, len))) => len,
@@ -188,8 +189,10 @@ impl Queues {
                 (Want::Delivery(_), _) | (Want::Entry, Some((Kind::Stream, _))) => 1,
                 _ => 0,
             };
+            if queue.ready != before {
+                self.changed.insert((db, Bytes::copy_from_slice(key)));
+            }
         }
-        self.changed.insert((db, Bytes::copy_from_slice(key)));
     }
 
     /// Any key of a database may have changed.
@@ -207,7 +210,8 @@ impl Queues {
         }
     }
 
-    /// Takes the waiters of nodes out of the queues that did not take a turn.
+    /// Takes waiters out of the queues that did not take their turn: one of this node until it asks again, and
+    /// of another node all.
     pub fn pass_over_silent(&mut self, now: Instant) {
         if !self.has_turns {
             return;
@@ -216,7 +220,10 @@ impl Queues {
         let turns: Vec<_> = queues.filter_map(|queue| queue.turn).collect();
         self.has_turns = !turns.is_empty();
         let late = turns.iter().filter(|(_, since)| now >= *since + TURN_MAX);
-        let silent: BTreeSet<_> = late.map(|(id, _)| self.waiters[id].node).collect();
+        let (own, others): (Vec<_>, Vec<_>) =
+            late.map(|(id, _)| *id).partition(|id| self.own.contains_key(id));
+        let silent: BTreeSet<_> = others.iter().map(|id| self.waiters[id].node).collect();
+        own.into_iter().for_each(|id| drop(self.leave(id)));
         if !silent.is_empty() {
             self.pass_over(|node| silent.contains(&node));
         }
@@ -293,16 +300,13 @@ impl Queues {
         let mut ready = queue.waiters.values().take(queue.ready.min(ASKING_MAX) as usize);
         let Some(id) = ready.find(|id| self.waiters[id].state != State::Asking) else { return };
         let waiter = self.waiters.get_mut(id).expect("it was just looked at");
-        match self.own.get(id) {
-            Some(wake) if waiter.state == State::Asleep => {
-                waiter.state = State::Woken;
-                wake.notify_one();
-            }
-            None if queue.waiters.values().next() == Some(id) => {
-                queue.turn = turn.filter(|(whose, _)| whose == id).or(Some((*id, now())));
-                self.has_turns = true;
-            }
-            _ => {}
+        if let Some(wake) = self.own.get(id).filter(|_| waiter.state == State::Asleep) {
+            waiter.state = State::Woken;
+            wake.notify_one();
+        }
+        if queue.waiters.values().next() == Some(id) {
+            queue.turn = turn.filter(|(whose, _)| whose == id).or(Some((*id, now())));
+            self.has_turns = true;
         }
     }
 }

@@ -117,3 +117,12 @@ fn a_turn_for_which_there_is_nothing_any_more_is_not_missed() {
     log.apply("RPUSH list b", None);
     assert!(!is_woken(&own));
 }
+
+#[test]
+fn a_connection_that_is_stuck_holds_up_nobody_for_long() {
+    let log = Log::new();
+    let places = [log.block(), log.block()];
+    log.apply("RPUSH list a", None);
+    log.waiters.change(|queues| queues.pass_over_silent(now() + TURN_MAX));
+    assert_eq!(places.each_ref().map(is_woken), [true, true]);
+}
