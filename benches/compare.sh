@@ -316,7 +316,7 @@ memory() { awk '/VmRSS/ { printf "%.1f\n", $2 / 1024 }' "/proc/${pids[talus0]}/s
 
 all=(set-50 set-1 set-50x16 set-50x16-memory get-50 get-50x16 set-3 set-3x16 get-3
   writes-50 writes-50x16 reads-50 reads-50x16 pop-and-count
-  large-hash large-list large-set large-sorted-set random-hset random-zadd cold-get cold-set disk-after-delete
+  large-hash large-list large-set large-sorted-set random-hset random-zadd cold-get cold-set cold-sort disk-after-delete
   tail-get tail-set beside-keys-get beside-keys-set restart memory-idle memory-writes memory-limit
   memory-limit-3)
 
@@ -406,6 +406,24 @@ cold() {
   fill redis-set "$talus" --value-bytes 512
   figures="$(load ops "${args[@]}" "$talus" --value-bytes 512), $(load p99_us "${args[@]}" "$talus" --value-bytes 512)"
   print_row "$1 of $keys values of 512 bytes in a group of 256 MiB, 50 clients: /s, p99 in µs" "$figures" – – –
+}
+
+# The worst that a write can do with the disk: all of the default budget for keys that are in no memory.
+row_cold-sort() {
+  local sorter
+  group_megabytes=512
+  one_talus --set limits.request_steps_max=1000000000
+  fill redis-set "$talus" --value-bytes 512
+  build "$port" "$keys" 'sadd set' '&'
+  cluster snapshot >/dev/null
+  # The system is to forget its copy of the files.
+  find "$dir" -name '*.sst' -exec dd if={} iflag=nocache count=0 status=none \;
+  (sleep 1 && milliseconds "$port" sort set by 'key:*' alpha store sorted >"$dir/figures") &
+  sorter=$!
+  keys=100 load max_us --mode redis-set --clients 10 --addresses "$talus" >"$dir/beside"
+  wait "$sorter"
+  print_row "SORT BY $keys keys on disk, refused after ms; the longest SET of others, µs" \
+    "$(<"$dir/figures"); $(<"$dir/beside")" – – –
 }
 
 # Bytes of all files with rows; a snapshot has them by another name, not twice.

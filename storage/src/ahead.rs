@@ -6,12 +6,13 @@
 //! Invariants
 //! * No answer depends on it: what is fetched in vain, or not at all, costs time and nothing else.
 //! * Where rows come from memory, nearly nothing is done.
+//! * No budget pays for it, so it ends at the first key or page that is long, and after `TIME_MAX`.
 
 use std::borrow::Cow;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
 use std::thread::available_parallelism;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rayon::{ThreadPool, ThreadPoolBuilder};
 
@@ -33,6 +34,12 @@ const FROM_DISK: Duration = Duration::from_micros(70);
 const FROM_FILE: Duration = Duration::from_micros(8);
 /// What a row is expected to take in memory at most.
 const ROW_BYTES: usize = 4096;
+/// A key and a name that are longer together are not worth being looked up twice.
+const NAME_BYTES_MAX: usize = 512;
+/// Nor is what takes more steps.
+const STEPS_MAX: u64 = 64_000;
+/// The request may turn out to need none of it.
+const TIME_MAX: Duration = Duration::from_secs(1);
 
 /// What is going to be looked up.
 #[derive(Debug, Clone)]
@@ -76,11 +83,11 @@ impl Txn<'_> {
     pub fn read_ahead<'r>(&self, count: usize, lookups: impl Iterator<Item = Lookup<'r>>) {
         let core = self.core;
         // More might push out what was fetched first.
-        let mut lookups = lookups.take(core.cache.bytes_max() / ROW_BYTES);
-        if count >= MANY && core.readers_wanted() == 1 {
-            lookups.by_ref().take(SAMPLE).for_each(|lookup| lookup.fetch(core));
-        }
-        if core.readers_wanted() > 1 {
+        let lookups = lookups.take(core.cache.bytes_max() / ROW_BYTES);
+        let mut lookups = lookups.take_while(Lookup::is_short);
+        let sample = if count >= MANY && core.readers_wanted() == 1 { SAMPLE } else { 0 };
+        let are_cheap = lookups.by_ref().take(sample).all(|lookup| lookup.fetch(core));
+        if are_cheap && core.readers_wanted() > 1 {
             fetch_all(core, &lookups.collect::<Vec<_>>(), core.readers_wanted());
         }
     }
@@ -100,21 +107,27 @@ impl Store {
 }
 
 impl Lookup<'_> {
-    /// Brings its rows into memory.
-    fn fetch(&self, core: &Core) {
+    fn is_short(&self) -> bool {
+        self.key.len() + self.name.map_or(0, <[u8]>::len) <= NAME_BYTES_MAX
+    }
+
+    /// Brings its rows into memory. `false` if they are long; or at a fault, which whoever needs them will meet.
+    fn fetch(&self, core: &Core) -> bool {
         // Nobody waits to change what is published while a transaction is open.
         let view = View::published(core, self.db, 0);
-        // If it is a fault, whoever looks for the row will meet it.
-        let _ = look_up(&view, self);
+        view.steps().grant(STEPS_MAX);
+        look_up(&view, self).is_ok()
     }
 }
 
 /// By so many threads, of which the caller's is one.
 fn fetch_all(core: &Core, lookups: &[Lookup<'_>], threads: usize) {
-    let next = AtomicUsize::new(0);
+    let (next, begun) = (AtomicUsize::new(0), Instant::now());
     let fetch = || {
         while let Some(lookup) = lookups.get(next.fetch_add(1, Ordering::Relaxed)) {
-            lookup.fetch(core);
+            if !lookup.fetch(core) || begun.elapsed() > TIME_MAX {
+                next.store(lookups.len(), Ordering::Relaxed);
+            }
         }
     };
     core.readers.get().in_place_scope(|scope| {
@@ -149,6 +162,20 @@ mod tests {
         assert_eq!(time.at_once(), 1);
         (0..SAMPLE).for_each(|_| time.note(2 * FROM_DISK));
         assert_eq!(time.at_once(), AT_ONCE);
+    }
+
+    #[test]
+    fn a_page_that_is_too_long_for_the_cache_is_not_read_ahead_again_and_again() {
+        let dir = tempfile::tempdir().expect("creates");
+        let store =
+            Store::open(dir.path(), &Options::default(), &Shared::new(8 << 20)).expect("opens");
+        let mut txn = store.begin();
+        txn.hash(b"hash").expect("finds").insert(b"field", &[7; 200_000]).expect("inserts");
+        store.commit(txn, Default::default()).expect("commits");
+        store.drain().expect("drains");
+        let lookup = Lookup { db: 0, key: b"hash".into(), name: Some(b"field"), score: None };
+        store.begin().read_ahead(MANY, std::iter::repeat_n(lookup, MANY));
+        assert!(store.core.counters.rocks_reads.load(Ordering::Relaxed) <= AT_ONCE as u64);
     }
 
     #[test]

@@ -291,6 +291,7 @@ impl Pattern {
             return Ok(matches!(self, Self::Element).then(|| element.clone()));
         };
         view.steps().spend_by_rule(NAMED_STEPS)?;
+        view.steps().spend((key.len() + field.map_or(0, Bytes::len)) as u64)?;
         let found = match field {
             None => view.string(&key),
             Some(field) => view.hash(&key).and_then(|hash| hash.get(field)),
