@@ -112,6 +112,8 @@ const EXCUSES: &[Excuse] = &[
         of: &[CRASHED, BY_ITSELF, ERROR, REFUSED],
         texts: &[
             "No space left on device",
+            // RocksDB tells why many lines later.
+            "Error in committing version edit to MANIFEST",
             CONSENSUS_STOPPED,
             CONSENSUS_SILENT,
             "signal: 6",
