@@ -73,7 +73,8 @@ impl Position {
 
     /// The middle of a cell.
     pub fn of(score: f64) -> Self {
-        let cell = score as u64;
+        // One below zero is no place. Redis on x86-64 finds it in the far corner.
+        let cell = if score < 0.0 { score as i64 as u64 } else { score as u64 };
         Self {
             longitude: LONGITUDE.middle(gather(cell >> 1)),
             latitude: LATITUDE.middle(gather(cell)),
