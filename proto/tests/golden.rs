@@ -77,8 +77,10 @@ fn the_log() {
     check("log.Origin", origin());
     check("log.Batch", batch());
     let (now_ms, seed) = (1_700_000_000_000, u64::MAX);
-    let entry = log::Entry { level: 1, now_ms, seed, batches: vec![batch()], steps_max: 0 };
+    let entry = log::Entry { level: 1, now_ms, seed, batches: vec![batch()], ..Default::default() };
     check("log.Entry", entry.clone());
+    check("log.Entry-rows", log::Entry { row_steps: 100, ..Default::default() });
+    check("log.Item-waiter", log::Item { waiter: 7, ..Default::default() });
     check("log.Entry-steps", log::Entry { steps_max: 1_000_000_000, ..entry });
 }
 

@@ -44,9 +44,9 @@ prop_compose! {
         now_ms in any::<u64>(),
         seed in any::<u64>(),
         batches in vec(batch(), 0..4),
-        steps_max in any::<u64>(),
+        steps_max in any::<u64>(), row_steps in any::<u64>(),
     ) -> log::Entry {
-        log::Entry { level, now_ms, seed, batches, steps_max }
+        log::Entry { level, now_ms, seed, batches, steps_max, row_steps }
     }
 }
 

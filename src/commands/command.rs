@@ -192,7 +192,7 @@ pub struct Command {
     pub subcommands: &'static [Command],
     /// The feature level that it came with; below, it does not exist.
     pub since_level: u32,
-    /// What its changes are called; see [`super::events`].
+    /// What its changes are called; see [`super::events()`].
     pub event: &'static str,
     /// See [`super::Block`].
     pub(super) wait: Option<fn(&mut Args<'_>) -> Option<super::Wait>>,

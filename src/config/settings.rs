@@ -336,6 +336,10 @@ settings! {
         /// steps of about a nanosecond, of which each byte that it writes takes one. One that takes
         /// more fails as a whole.
         request_steps_max: u64 = "1000000000" .within(1_000_000, 1_000_000_000_000).share(8);
+        /// Where the data is larger than the memory for it: how many keys or pages of collections
+        /// one write or transaction may be expected to read from the disk. So many take all of
+        /// its steps. The default is two seconds of a disk that needs 0.1 ms for each.
+        request_disk_reads_max: u64 = "20000" .within(1000, 1_000_000_000).live();
     }
     /// The log for people.
     log: Log {

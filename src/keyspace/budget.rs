@@ -30,6 +30,7 @@ const MOMENT: Duration = Duration::from_micros(500);
 pub struct Budget {
     /// What one request may take; without it, any amount.
     request: Option<u64>,
+    row_price: u64,
     spent: u64,
     hurry: Hurry,
 }
@@ -41,12 +42,13 @@ impl Budget {
     /// What an entry says; without a word, any amount.
     pub fn of(entry: &Entry, hurry: Hurry) -> Self {
         let request = Some(entry.steps_max).filter(|steps| *steps > 0);
-        Self { request, spent: 0, hurry }
+        Self { request, row_price: entry.row_steps, spent: 0, hurry }
     }
 
     /// Lets the next request begin.
     pub fn begin(&self, steps: &Steps) {
         steps.grant(self.grant());
+        steps.set_row_price(self.row_price);
         if let Some(since) = self.hurry {
             steps.allow(if since.elapsed() < MOMENT { MOMENT_STEPS } else { 0 });
         }
@@ -69,10 +71,11 @@ impl Budget {
     /// What a request hears that took more than it might.
     pub fn refusal(&self) -> ReplyError {
         let request = self.request.unwrap_or(u64::MAX);
+        let rows = if self.row_price > 0 { " and limits.request_disk_reads_max" } else { "" };
         ReplyError::Raw(if self.grant() == request {
             format!(
                 "ERR the request takes more than {request} steps of work, and was not carried out; see \
-                 limits.request_steps_max"
+                 limits.request_steps_max{rows}"
             )
         } else {
             "BUSY too much was asked for at the same time; this request was not carried out".into()

@@ -90,6 +90,7 @@ struct State {
     waiting_commands: usize,
     in_flight: usize,
     last_now_ms: u64,
+    row_steps: u64,
     holds: Holds,
     /// A timer is set that pumps.
     timer: bool,
@@ -169,6 +170,11 @@ impl Packer {
         state.waiting_commands += commands;
         state.waiting.push_back(Waiting { batch, commands, since, done });
         self.pump(&mut state);
+    }
+
+    /// What the next entries are to name as the price of a row.
+    pub fn set_row_steps(&self, steps: u64) {
+        self.inner.state.lock().row_steps = steps;
     }
 
     /// Keeps new entries from being proposed until the guard is dropped or its time is over;
@@ -291,6 +297,7 @@ impl State {
             now_ms: self.last_now_ms,
             seed: rand::random(),
             steps_max: limits.request_steps_max,
+            row_steps: self.row_steps,
             ..Entry::default()
         };
         let mut entry = BytesMut::with_capacity(self.waiting_bytes.min(bytes_max) + 64);

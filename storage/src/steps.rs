@@ -10,11 +10,15 @@
 //! Where everybody waits no file is read at all: the work ends at the row that is not in memory, which
 //! somebody else fetches ([`crate::Store::fetch`]) before it begins again.
 //!
+//! A row from the disk takes a hundred times as long as one in memory, and which it is differs between nodes. So
+//! where the data is larger than memory, the entry names a price for every row, by how likely that is.
+//!
 //! Invariants
 //! * What is charged to the budget never depends on how or where this node keeps a value.
 //! * A limit that was exceeded stays so until it is set again, even if the error was overlooked.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 
 use crate::error::{Error, Result};
 use crate::row::Column;
@@ -51,6 +55,9 @@ pub(crate) fn written(bytes: u64) -> u64 {
     bytes
 }
 
+/// So many lookups of a request pay no price for their rows: ordinary ones have no more.
+const LOOKUPS_FREE: u64 = 256;
+
 /// No limit that any work comes near to.
 const UNLIMITED: i64 = i64::MAX;
 
@@ -61,6 +68,19 @@ pub struct Steps {
     allowance: Cell<i64>,
     spares_files: Cell<bool>,
     left: RefCell<Option<RowInFile>>,
+    row_price: Cell<u64>,
+    lookups: Cell<u64>,
+    /// The rows that the request has paid for.
+    paid: RefCell<BTreeSet<RowId>>,
+}
+
+/// What tells the rows apart that every replica has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum RowId {
+    /// That of a key, by its hash.
+    Key(u64),
+    /// A page, by its generation and its number.
+    Page(u64, u64),
 }
 
 /// A row that is in no memory.
@@ -77,6 +97,9 @@ impl Default for Steps {
             allowance: Cell::new(UNLIMITED),
             spares_files: Cell::default(),
             left: RefCell::default(),
+            row_price: Cell::default(),
+            lookups: Cell::default(),
+            paid: RefCell::default(),
         }
     }
 }
@@ -85,6 +108,25 @@ impl Steps {
     /// Begins a request that may cost so many steps, on every replica.
     pub fn grant(&self, budget: u64) {
         self.budget.set(i64::try_from(budget).unwrap_or(UNLIMITED));
+        if self.lookups.take() > LOOKUPS_FREE {
+            self.paid.take();
+        }
+    }
+
+    /// From now on each row that a request looks up costs so much more, once.
+    pub fn set_row_price(&self, steps: u64) {
+        self.row_price.set(steps);
+    }
+
+    /// Charges the price of a row.
+    #[inline]
+    pub(crate) fn pay_for(&self, row: impl FnOnce() -> RowId) -> Result<()> {
+        if self.row_price.get() == 0 {
+            return Ok(());
+        }
+        self.lookups.update(|lookups| lookups + 1);
+        let is_new = self.lookups.get() > LOOKUPS_FREE && self.paid.borrow_mut().insert(row());
+        if is_new { self.spend_by_rule(self.row_price.get()) } else { Ok(()) }
     }
 
     /// Lets work go on here for so many steps.

@@ -25,7 +25,7 @@ use crate::limits::{Limit, Limits};
 use crate::overlay::Overlay;
 use crate::root::{Root, Space};
 use crate::row::{Column, Row, hash};
-use crate::steps::{self, Steps};
+use crate::steps::{self, RowId, Steps};
 use crate::touched::{EXPIRED, Mark, Touched};
 use crate::view::View;
 
@@ -308,6 +308,7 @@ impl<'s> Txn<'s> {
         let space = self.state.root.space_or_new(db)?.id;
         let meta = RowKey::meta(space, key);
         let hash = hash(meta.bytes());
+        self.steps.pay_for(|| RowId::Key(hash))?;
         let old = match self.row(Column::Meta, hash, meta.bytes())? {
             Some(row) => Some(Entry::decode(row.value()).map(|entry| (row, entry))?),
             None => None,

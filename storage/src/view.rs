@@ -28,7 +28,7 @@ use crate::overlay::Overlay;
 use crate::root::{Root, Space};
 use crate::row::{Column, Row, hash};
 use crate::snapshot::Snapshot;
-use crate::steps::{self, Steps};
+use crate::steps::{self, RowId, Steps};
 use crate::txn::Txn;
 
 /// An odd number, so that no two counts give the same when it is multiplied by them.
@@ -214,6 +214,7 @@ impl<'a> View<'a> {
         self.steps().spend(steps::KEY)?;
         let Some(space) = self.space else { return Ok(None) };
         let meta = RowKey::meta(space, key);
+        self.steps().pay_for(|| RowId::Key(hash(meta.bytes())))?;
         let Some(row) = self.row(Column::Meta, meta.bytes())? else { return Ok(None) };
         let entry = Entry::decode(row.value())?;
         Ok(self.is_live(&entry.header).then_some((row, entry)))

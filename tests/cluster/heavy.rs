@@ -59,3 +59,20 @@ fn a_transaction_that_only_reads_is_not_in_the_log() {
     assert_eq!(replies[1], Reply::Integer(5000));
     assert_eq!(applied(), before);
 }
+
+#[test]
+fn a_write_looks_up_fewer_keys_once_they_do_not_fit_into_memory() {
+    let cluster = Cluster::start_with(1, &["--set", "storage.memory_bytes=32mb"]);
+    let mut client = cluster.nodes[0].client().unwrap();
+    let keys: Vec<_> = (0..100_000).map(|key| format!("absent {key}")).collect();
+    let delete: Vec<_> = ["DEL"].into_iter().chain(keys.iter().map(|key| &**key)).collect();
+    client.request(&["SET", "k", "v"]).unwrap();
+    assert_eq!(client.request(&delete).unwrap(), Reply::Integer(0));
+    let value: Vec<u8> = rand::random_iter().take(1 << 20).collect();
+    for key in 0..80_u8 {
+        assert_eq!(client.request(&[&b"SET"[..], &[key], &value]).unwrap(), Reply::OK);
+    }
+    client.request(&["SAVE"]).unwrap();
+    let is_refusal = |reply: Reply| format!("{reply:?}").contains("request_disk_reads_max");
+    cluster.wait_for("it is refused", |it| is_refusal(it.nodes[0].ask(&delete)));
+}

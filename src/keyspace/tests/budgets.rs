@@ -112,3 +112,18 @@ fn keys_that_sort_looks_up_are_charged_as_if_they_lay_in_files() {
     let replies = replies(&mut Replica::new(0), entry(1, 3_000_000, items));
     assert_eq!(replies.iter().map(Reply::is_error).collect::<Vec<_>>(), [false, false, true]);
 }
+
+#[test]
+fn rows_have_the_price_that_the_entry_names_once_for_each_request() {
+    let different: String = (0..1000).map(|key| format!(" {key}")).collect();
+    let [many, one] = [different, " 0".repeat(1000)].map(|keys| single(&format!("DEL{keys}")));
+    for (row_steps, is_refused) in [(0, false), (20_000, true)] {
+        let items = vec![single("SET k v"), many.clone(), one.clone(), many.clone()];
+        let batches = vec![Batch { origin: None, items }];
+        let entry = Entry { batches, steps_max: 10_000_000, row_steps, ..Entry::default() };
+        let entry = Committed { index: 1, term: 1, command: Some(entry.encode_to_vec().into()) };
+        let refused: Vec<_> =
+            replies(&mut Replica::new(0), entry).iter().map(Reply::is_error).collect();
+        assert_eq!(refused, [false, is_refused, false, is_refused]);
+    }
+}

@@ -51,7 +51,7 @@ use crate::error::{Result, damaged};
 use crate::header::Kind;
 use crate::layout::Home;
 use crate::row::Row;
-use crate::steps::Steps;
+use crate::steps::{RowId, Steps};
 use crate::view::View;
 
 /// Looks for a key, and for a field or member there as if to change it: [`crate::ahead`] is about what that
@@ -81,6 +81,7 @@ pub(crate) fn whole_page(row: Option<Row>, steps: &Steps, home: &Home, id: u64) 
     let missing = || format!("page {id} of generation {} is missing", home.generation);
     let row = row.filter(|row| !row.value().is_empty());
     let row = row.ok_or_else(|| damaged("collection", missing()))?;
+    steps.pay_for(|| RowId::Page(home.generation, id))?;
     steps.hold(row.value().len().saturating_sub(page::PAGE_BYTES) as u64)?;
     Ok(row)
 }

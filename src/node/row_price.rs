@@ -1,0 +1,22 @@
+//! Tells the packer what a row is to cost, as the data grows beyond memory: see [`storage::Steps`].
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::server::Server;
+
+/// Follows the size of the data for as long as the node runs.
+pub(super) async fn run(server: Arc<Server>) {
+    loop {
+        set(&server);
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+}
+
+fn set(server: &Server) {
+    let (replica, config) = (server.replica.load(), server.config.now());
+    let files = replica.current.load().stats().file_bytes;
+    let on_disk = files.saturating_sub(server.config.data_bytes()) as f64 / files.max(1) as f64;
+    let of_disk_read = config.limits.request_steps_max / config.limits.request_disk_reads_max;
+    replica.router.packer().set_row_steps((on_disk * of_disk_read as f64) as u64);
+}
