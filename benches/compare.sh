@@ -408,22 +408,22 @@ cold() {
   print_row "$1 of $keys values of 512 bytes in a group of 256 MiB, 50 clients: /s, p99 in µs" "$figures" – – –
 }
 
-# The worst that a write can do with the disk: all of the default budget for keys that are in no memory.
+# The worst that a write can do with the disk: all of the default budget for keys that are in no memory. With
+# the limit of reads from the disk, and without.
 row_cold-sort() {
-  local sorter
-  group_megabytes=512
-  one_talus --set limits.request_steps_max=1000000000
+  local limit
+  one_talus --set storage.memory_bytes=128mb
   fill redis-set "$talus" --value-bytes 512
-  build "$port" "$keys" 'sadd set' '&'
+  build "$port" $((keys / 5)) 'sadd set' '&'
   cluster snapshot >/dev/null
-  # The system is to forget its copy of the files.
-  find "$dir" -name '*.sst' -exec dd if={} iflag=nocache count=0 status=none \;
-  (sleep 1 && milliseconds "$port" sort set by 'key:*' alpha store sorted >"$dir/figures") &
-  sorter=$!
-  keys=100 load max_us --mode redis-set --clients 10 --addresses "$talus" >"$dir/beside"
-  wait "$sorter"
-  print_row "SORT BY $keys keys on disk, refused after ms; the longest SET of others, µs" \
-    "$(<"$dir/figures"); $(<"$dir/beside")" – – –
+  for limit in 20000 1000000000; do
+    redis-cli -p "$port" config set limits.request_disk_reads_max "$limit" >/dev/null
+    sleep 2
+    # The system is to forget its copy of the files, of which a compaction may remove some meanwhile.
+    find "$dir" -name '*.sst' -exec dd if={} iflag=nocache count=0 \; 2>/dev/null || true
+    print_row "SORT BY $((keys / 5)) keys on disk, limits.request_disk_reads_max $limit: answered after ms" \
+      "$(milliseconds "$port" sort set by 'key:*' alpha store sorted)" – – –
+  done
 }
 
 # Bytes of all files with rows; a snapshot has them by another name, not twice.
