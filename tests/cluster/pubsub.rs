@@ -75,7 +75,10 @@ fn no_message_is_lost_between_those_that_stay_when_the_leader_dies() {
     let mut back = subscribe(&cluster.nodes[leader]);
     await_subscribers(&cluster, &cluster.nodes[from], 2);
     publish("again");
-    assert_eq!([hear(&mut subscriber), hear(&mut back)], ["again", "again"]);
+    assert_eq!(hear(&mut subscriber), "again");
+    // Where it is back before the next try to reach it, the last numbers are still on their way.
+    let first_word = (0..2000).map(|_| hear(&mut back)).find(|text| text.parse::<u32>().is_err());
+    assert_eq!(first_word.as_deref(), Some("again"));
 }
 
 #[test]
