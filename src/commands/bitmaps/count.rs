@@ -26,8 +26,8 @@ impl Parse for BitCount {
 fn range(args: &mut Args<'_>) -> Result<(i64, i64, Unit), ReplyError> {
     match args.len() {
         0 => Ok((0, -1, Unit::Bytes)),
-        // A start without an end is not a range.
-        1 => Err(ReplyError::Syntax),
+        // A start without an end is not a range. Words are counted before any is read.
+        1 | 4.. => Err(ReplyError::Syntax),
         _ => Ok((args.integer()?, args.integer()?, Unit::parse(args)?)),
     }
 }

@@ -41,9 +41,13 @@ impl Parse for BitPos {
 
 impl Span {
     fn parse(args: &mut Args<'_>) -> Result<Self, ReplyError> {
+        // Redis counts the words first, and reads the unit before the end.
+        if args.len() > 3 {
+            return Err(ReplyError::Syntax);
+        }
         let start = if args.is_empty() { 0 } else { args.integer()? };
-        let end = if args.is_empty() { None } else { Some(args.integer()?) };
-        Ok(Self { start, end, unit: Unit::parse(args)? })
+        let end = (!args.is_empty()).then(|| args.integer());
+        Ok(Self { start, unit: Unit::parse(args)?, end: end.transpose()? })
     }
 }
 
