@@ -126,11 +126,11 @@ setup-test: setup
 	@[ "$$(cat $(CLIENTS)/versions 2>/dev/null)" = "$(PYTHON_CLIENTS) $(NODE_CLIENTS)" ] || \
 	  $(MAKE) --no-print-directory setup-clients
 
-# In no package of Debian 12, but in conda-forge. Without micromamba the two tests that need it are skipped.
+# In no package of Debian 12, but in conda-forge. Without it the two tests that need it fail.
 $(VALKEY):
 	@command -v micromamba >/dev/null && micromamba create --quiet --yes --prefix $(abspath $(@D)/..) \
 	  --override-channels --channel conda-forge valkey-server=$(VALKEY_VERSION) >/dev/null || \
-	  echo "Valkey could not be fetched by micromamba: what needs it is skipped"
+	  echo "Valkey could not be fetched by micromamba: install that, or set TALUS_VALKEY to a valkey-server"
 
 # Few machines list sources of packages, so those that this one has are read from lists of our own, which
 # change nothing for anybody else.

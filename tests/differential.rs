@@ -15,6 +15,7 @@
 
 #[path = "differential/judge.rs"]
 mod judge;
+mod missing;
 #[path = "cluster/mod.rs"]
 mod processes;
 mod requests;
@@ -50,11 +51,10 @@ const STEPS_MAX: usize = 50;
 /// No key dies while a session lasts, except those that are dead at once.
 const LIVES_MS: std::ops::Range<i64> = 1_000_000..9_000_000_000;
 
-/// May be skipped under `make test`, too, which gets Valkey only where micromamba is installed.
 #[test]
 fn random_sessions_are_answered_as_by_redis_and_valkey() {
     let Some(mut judge) = Judge::start() else {
-        return println!("skipped for want of redis-server, or the Valkey that TALUS_VALKEY names");
+        return missing::skip("redis-server, or the Valkey that TALUS_VALKEY names");
     };
     let number = |name: &str| env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
     let time = number("DIFFERENTIAL_SECONDS").map(Duration::from_secs);
@@ -140,7 +140,7 @@ fn look(judge: &mut Judge, session: Vec<Request>, seed: u64) -> Option<Finding> 
         before = session.len();
         for at in (0..before).rev() {
             let left_out = session.remove(at);
-            if differs(judge, &session).is_none() {
+            if rules::nests_transactions(&session) || differs(judge, &session).is_none() {
                 session.insert(at, left_out);
             }
         }

@@ -38,12 +38,10 @@ fn redis_answers_as_recorded() {
     }
 }
 
-/// May be skipped under `make test`, too, which gets Valkey only where micromamba is installed.
 #[test]
 fn valkey_answers_as_recorded() {
     let Some(mut valkey) = Process::valkey().unwrap() else {
-        println!("skipped: TALUS_VALKEY names no binary");
-        return;
+        return missing::skip("the Valkey that TALUS_VALKEY names");
     };
     if runner::updating() {
         Suite::load().record(&mut valkey);

@@ -93,6 +93,8 @@ const FOREIGN: &[(&str, IsMeant)] = &[
     // The time it is, and nodes that each server makes in its own way.
     ("xadd", |request| request.iter().any(|word| word == "*" || word == "~")),
     ("xtrim", |request| request.iter().any(|word| word == "~")),
+    // Redis allocates room for as many ids as are asked for, and fails if the machine has not that much.
+    ("xautoclaim", |request| has_number_beyond(request, 1 << 30)),
     // Redis has a last deadline for fields, Valkey has none.
     ("hexpire", has_late_number),
     ("hexpireat", has_late_number),
@@ -121,6 +123,11 @@ fn has_late_number(request: &Request) -> bool {
     request.iter().any(|word| number::parse_i64(word).is_some_and(|number| number > 1 << 46))
 }
 
+/// Of either sign.
+fn has_number_beyond(request: &Request, max: u64) -> bool {
+    request.iter().any(|word| number::parse_i64(word).is_some_and(|it| it.unsigned_abs() > max))
+}
+
 fn has_past_deadline(request: &Request) -> bool {
     const PAST: [(&str, i64); 4] = [("EX", 0), ("PX", 0), ("EXAT", 1 << 30), ("PXAT", 1 << 40)];
     request.windows(2).any(|pair| {
@@ -137,17 +144,26 @@ pub fn is_foreign(request: &Request) -> bool {
     waits || FOREIGN.iter().any(|(name, is_meant)| is_called(name) && is_meant(request))
 }
 
-/// Leaves out searches around a member once its score may be infinite. C does not define at which place
-/// that is; on x86-64 it is at longitude 180, from where Redis overlooks what is next to it.
+/// Leaves out searches around a member once its score may be infinite, or beyond 63 bits. C does not define at
+/// which place that is; on x86-64 it is at longitude 180, from where Redis overlooks what is next to it.
 pub fn remove_undefined(session: &mut Vec<Request>) {
-    let mut may_be_infinite = false;
+    let mut may_be_huge = false;
     session.retain(|request| {
         let Ok(row) = find(request) else { return true };
         let says = |text: &str| request.iter().any(|word| word == text);
         let sets_scores = row.group == Group::SortedSet && row.is_denied_on_oom();
-        may_be_infinite |= sets_scores && (says("inf") || says("-inf"));
-        !(may_be_infinite && (row.name.contains("bymember") || says("FROMMEMBER")))
+        let is_huge = || says("inf") || says("-inf") || has_number_beyond(request, 1 << 52);
+        may_be_huge |= sets_scores && is_huge();
+        !(may_be_huge && (row.name.contains("bymember") || says("FROMMEMBER")))
     });
+}
+
+/// Whether WATCH or MULTI comes inside of MULTI. Valkey gives the transaction up for that, Redis does not.
+pub fn nests_transactions(session: &[Request]) -> bool {
+    session.split(|request| request[0] == "EXEC").any(|part| {
+        let mut queued = part.iter().skip_while(|request| request[0] != "MULTI").skip(1);
+        queued.any(|request| request[0] == "WATCH" || request[0] == "MULTI")
+    })
 }
 
 const CLOCKS_MS: u64 = 20_000;
