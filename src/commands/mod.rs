@@ -68,9 +68,9 @@ pub use events::{Event, events};
 pub use hints::{Category, Group, Hints};
 pub use key_specs::{KeyFlags, KeySpec, Keys};
 pub use lookups::lookups;
-pub use lua::REDIS_VERSION;
 pub use modules::Module;
 pub use pika::PikaVerb;
+pub use resp::REDIS_VERSION;
 pub use streams::position;
 pub use table::{
     all, by_id, extend, feature_level, find, keys_of, lookup, lookup_path, names, resolve,

@@ -28,9 +28,6 @@ pub use code::{Code, compile_steps};
 pub use redis::{Call, Flags, Registered, call_function, eval, register, sha1_hex};
 pub use vm::MEMORY_BYTES_MAX;
 
-/// The version of Redis whose behaviour is offered; clients and scripts choose features by it.
-pub const REDIS_VERSION: &str = "7.2.4";
-
 /// All that a script can reach outside of itself.
 pub trait Host {
     /// Charges steps of about a nanosecond; a byte of memory is one, too.

@@ -1,7 +1,8 @@
 //! The sandbox: all that a script finds when it begins. It is built once a thread, and never changed.
 
+use resp::REDIS_VERSION;
+
 use super::{api, register};
-use crate::REDIS_VERSION;
 use crate::library::{Args, Native, one};
 use crate::library::{base, bit, coroutine, json, math, msgpack, string, structs, table};
 use crate::table::Table;
