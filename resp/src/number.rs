@@ -82,6 +82,18 @@ pub fn parse_f64(text: &[u8]) -> Option<f64> {
     Some(value)
 }
 
+/// How many nanoseconds it may take, beside its bytes, to read the double that a text begins with. Rounding one that
+/// has more than 19 digits and is very large or small may take hundreds of times as long as usual.
+pub fn rounding_steps(text: &[u8]) -> u64 {
+    const LONG: usize = 64;
+    let mantissa =
+        text.iter().take(LONG).take_while(|it| matches!(it, b'0'..=b'9' | b'.' | b'+' | b'-'));
+    match mantissa.count() {
+        len @ 20.. if len == LONG || matches!(text.get(len), Some(b'e' | b'E')) => 15_000,
+        _ => 0,
+    }
+}
+
 /// Writes a double: the fewest digits that read back as the same number, plain where that is not
 /// much longer than with an exponent.
 ///

@@ -14,18 +14,6 @@ pub fn parse(text: &[u8]) -> Option<f64> {
     Some(if text.starts_with('-') { -value } else { value })
 }
 
-/// What reading a text as a number may cost beside its bytes. Rounding one that has more than 19 digits and is very
-/// large or small may take hundreds of times as long as usual.
-pub fn rounding_steps(text: &[u8]) -> usize {
-    const LONG: usize = 64;
-    let mantissa =
-        text.iter().take(LONG).take_while(|it| matches!(it, b'0'..=b'9' | b'.' | b'+' | b'-'));
-    match mantissa.count() {
-        len @ 20.. if len == LONG || matches!(text.get(len), Some(b'e' | b'E')) => 15_000,
-        _ => 0,
-    }
-}
-
 /// A whole number without a sign, in a base from 2 to 36.
 pub fn parse_digits(digits: &[u8], base: u32) -> Option<f64> {
     let add = |sum: u128, digit: &u8| {

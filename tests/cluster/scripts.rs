@@ -96,6 +96,7 @@ fn reads_that_compute_end_at_the_budget_of_their_node() {
         ["EVALSHA_RO", &large, "0"],
         ["EVALSHA_RO", &endless, "0"],
         ["JSON.TYPE", "doc", "$..*..*..*"],
+        ["JSON.GET", "doc", "$..[?(@..[?(@..[?(@..[?(@..a)])])])]"],
     ] {
         let reply = node.ask(&request);
         assert!(format!("{reply:?}").contains("more than 5000000 steps"), "{request:?}");

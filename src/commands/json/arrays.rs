@@ -2,10 +2,9 @@
 
 use bytes::Bytes;
 use resp::{Reply, ReplyError};
-use storage::Txn;
+use storage::{Steps, Txn};
 
 use super::document::Target;
-use super::meter::Meter;
 use super::parse::parse;
 use super::print::print;
 use super::select::{absolute, clamped};
@@ -37,15 +36,15 @@ impl<const HAS_INDEX: bool> Parse for Insert<HAS_INDEX> {
 
 impl<const HAS_INDEX: bool> Write for Insert<HAS_INDEX> {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
-        let meter = Meter::new(txn.steps());
+        let steps = txn.steps();
         let values =
-            self.values.iter().map(|json| parse(json, &meter)).collect::<Result<Vec<_>>>()?;
-        change_arrays(txn, &self.target, |elements, meter| {
+            self.values.iter().map(|json| parse(json, steps)).collect::<Result<Vec<_>>>()?;
+        change_arrays(txn, &self.target, |elements, steps| {
             let len = elements.len();
             let at = self.index.map_or(Ok(len), |index| absolute(index, len).try_into());
             let at =
                 at.ok().filter(|at| *at <= len).ok_or_else(|| refuse("ERR index out of bounds"))?;
-            meter.spend(values.iter().map(Value::cost).sum())?;
+            steps.spend(values.iter().map(Value::cost).sum())?;
             elements.splice(at..at, values.iter().cloned());
             Ok(Reply::count(elements.len()))
         })
@@ -67,10 +66,10 @@ impl Parse for ArrPop {
 
 impl Write for ArrPop {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
-        change_arrays(txn, &self.target, |elements, meter| {
+        change_arrays(txn, &self.target, |elements, steps| {
             let Some(last) = elements.len().checked_sub(1) else { return Ok(Reply::Null) };
             let popped = elements.remove(clamped(self.index, elements.len()).min(last));
-            print(&popped, meter).map(Reply::Bulk)
+            print(&popped, steps).map(Reply::Bulk)
         })
     }
 }
@@ -102,12 +101,12 @@ impl Write for ArrTrim {
 fn change_arrays(
     txn: &mut Txn<'_>,
     target: &Target,
-    change: impl Fn(&mut Vec<Value>, &Meter<'_>) -> Result<Reply>,
+    change: impl Fn(&mut Vec<Value>, &Steps) -> Result<Reply>,
 ) -> Result<Reply> {
-    let results = target.change_each(txn, |value, meter| {
+    let results = target.change_each(txn, |value, steps| {
         let Value::Array(elements) = value else { return Ok(None) };
-        meter.spend(elements.len() * MOVE)?;
-        change(elements, meter).map(Some)
+        steps.spend((elements.len() * MOVE) as u64)?;
+        change(elements, steps).map(Some)
     })?;
     target.reply(results, "an array")
 }

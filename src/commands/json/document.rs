@@ -5,9 +5,8 @@
 
 use bytes::Bytes;
 use resp::{Reply, ReplyError};
-use storage::{Kind, Txn, View};
+use storage::{Kind, Steps, Txn, View};
 
-use super::meter::Meter;
 use super::parse::{parse, too_deep};
 use super::path::{self, Path};
 use super::print::print;
@@ -26,8 +25,8 @@ pub const TYPE: ModuleType = ModuleType {
     version: 3,
     dump: |view, key| Ok(load(view, key)?.map(Dumped::Buffer).into_iter().collect()),
     restore: |parts, steps| {
-        let ([Dumped::Buffer(text)], meter) = (parts, Meter::new(steps)) else { return None };
-        print(&parse(text, &meter).ok()?, &meter).ok()
+        let [Dumped::Buffer(text)] = parts else { return None };
+        print(&parse(text, steps).ok()?, steps).ok()
     },
 };
 
@@ -37,8 +36,8 @@ pub fn load(view: &View<'_>, key: &[u8]) -> Result<Option<Bytes>> {
 }
 
 /// The text that is stored for a document.
-pub fn text_to_store(root: &Value, meter: &Meter<'_>) -> Result<Bytes> {
-    if root.depth() > DEPTH_MAX { Err(too_deep().into()) } else { print(root, meter) }
+pub fn text_to_store(root: &Value, steps: &Steps) -> Result<Bytes> {
+    if root.depth() > DEPTH_MAX { Err(too_deep().into()) } else { print(root, steps) }
 }
 
 pub fn no_key() -> ReplyError {
@@ -76,13 +75,12 @@ impl Target {
     pub fn edit<T>(
         &self,
         txn: &mut Txn<'_>,
-        edit: impl FnOnce(&mut Value, &Path, &Meter<'_>) -> Result<T>,
+        edit: impl FnOnce(&mut Value, &Path, &Steps) -> Result<T>,
     ) -> Result<T> {
-        let (old, meter) =
-            (load(&txn.view(), &self.key)?.ok_or_else(no_key)?, Meter::new(txn.steps()));
-        let (path, mut root) = (Path::parse(&self.path, &meter)?, parse(&old, &meter)?);
-        let result = edit(&mut root, &path, &meter)?;
-        let new = text_to_store(&root, &meter)?;
+        let (old, steps) = (load(&txn.view(), &self.key)?.ok_or_else(no_key)?, txn.steps());
+        let (path, mut root) = (Path::parse(&self.path, steps)?, parse(&old, steps)?);
+        let result = edit(&mut root, &path, steps)?;
+        let new = text_to_store(&root, steps)?;
         if new != old {
             txn.set_blob(&self.key, Kind::Json, &new)?;
         }
@@ -93,16 +91,16 @@ impl Target {
     pub fn change_each<T>(
         &self,
         txn: &mut Txn<'_>,
-        change: impl Fn(&mut Value, &Meter<'_>) -> Result<Option<T>>,
+        change: impl Fn(&mut Value, &Steps) -> Result<Option<T>>,
     ) -> Result<Vec<Option<T>>> {
-        self.edit(txn, |root, path, meter| {
-            let places = path.select(root, meter)?.into_iter().map(|node| node.place);
+        self.edit(txn, |root, path, steps| {
+            let places = path.select(root, steps)?.into_iter().map(|node| node.place);
             let mut places: Vec<_> = places.enumerate().collect();
             let mut results: Vec<_> = places.iter().map(|_| None).collect();
             // The deepest first: a change of an array moves what is in it.
             places.sort_by_key(|(_, place)| std::cmp::Reverse(place.len()));
             for (number, place) in places {
-                results[number] = root.at_mut(&place).map_or(Ok(None), |it| change(it, meter))?;
+                results[number] = root.at_mut(&place).map_or(Ok(None), |it| change(it, steps))?;
             }
             Ok(results)
         })

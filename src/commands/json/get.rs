@@ -3,10 +3,9 @@
 use bytes::Bytes;
 use indexmap::IndexMap;
 use resp::{Reply, ReplyError};
-use storage::View;
+use storage::{Steps, View};
 
 use super::document::{ROOT, load, no_path};
-use super::meter::Meter;
 use super::parse::parse;
 use super::path::{Path, is_legacy, is_root};
 use super::print::Layout;
@@ -41,23 +40,23 @@ impl Parse for Get {
 impl Read for Get {
     fn read(&self, view: &View<'_>) -> Result<Reply> {
         let Some(text) = load(view, &self.key)? else { return Ok(Reply::Null) };
-        let meter = &Meter::new(view.steps());
+        let steps = view.steps();
         if self.paths.len() > 1 {
-            let by_path = self.by_path(&parse(&text, meter)?, meter)?;
-            return self.layout.print(&by_path, meter).map(Reply::Bulk);
+            let by_path = self.by_path(&parse(&text, steps)?, steps)?;
+            return self.layout.print(&by_path, steps).map(Reply::Bulk);
         }
         let path = self.paths.first().cloned().unwrap_or(ROOT);
-        Ok(Reply::Bulk(extract(text, &path, &self.layout, meter)?.ok_or_else(|| no_path(&path))?))
+        Ok(Reply::Bulk(extract(text, &path, &self.layout, steps)?.ok_or_else(|| no_path(&path))?))
     }
 }
 
 impl Get {
     /// An object with a member for each path.
-    fn by_path(&self, root: &Value, meter: &Meter<'_>) -> Result<Value> {
+    fn by_path(&self, root: &Value, steps: &Steps) -> Result<Value> {
         let are_legacy = self.paths.iter().all(|path| is_legacy(path));
         let mut members = Box::new(IndexMap::new());
         for path in &self.paths {
-            let value = selected(root, path, are_legacy, meter)?.ok_or_else(|| no_path(path))?;
+            let value = selected(root, path, are_legacy, steps)?.ok_or_else(|| no_path(path))?;
             members.insert(String::from_utf8_lossy(path).into_owned(), value);
         }
         Ok(Value::Object(members))
@@ -78,9 +77,9 @@ impl Parse for MGet {
 
 impl Read for MGet {
     fn read(&self, view: &View<'_>) -> Result<Reply> {
-        let meter = &Meter::new(view.steps());
+        let steps = view.steps();
         let get = |key: &Bytes| match load(view, key) {
-            Ok(Some(text)) => extract(text, &self.path, &Layout::default(), meter),
+            Ok(Some(text)) => extract(text, &self.path, &Layout::default(), steps),
             Err(Error::Reply(ReplyError::WrongType)) => Ok(None),
             other => other,
         };
@@ -90,28 +89,23 @@ impl Read for MGet {
 }
 
 /// The text of what one path selects. All of a document is answered as it is stored.
-fn extract(text: Bytes, path: &[u8], layout: &Layout, meter: &Meter<'_>) -> Result<Option<Bytes>> {
+fn extract(text: Bytes, path: &[u8], layout: &Layout, steps: &Steps) -> Result<Option<Bytes>> {
     if is_root(path) && *layout == Layout::default() {
-        meter.spend(text.len())?;
+        steps.spend(text.len() as u64)?;
         return Ok(Some(if is_legacy(path) {
             text
         } else {
             [b"[", &text[..], b"]"].concat().into()
         }));
     }
-    let value = selected(&parse(&text, meter)?, path, is_legacy(path), meter)?;
-    value.map(|value| layout.print(&value, meter)).transpose()
+    let value = selected(&parse(&text, steps)?, path, is_legacy(path), steps)?;
+    value.map(|value| layout.print(&value, steps)).transpose()
 }
 
 /// An array of all that is selected, or the first value alone.
-fn selected(
-    root: &Value,
-    path: &[u8],
-    only_first: bool,
-    meter: &Meter<'_>,
-) -> Result<Option<Value>> {
-    let nodes = Path::parse(path, meter)?.select(root, meter)?;
-    let mut values = nodes.iter().map(|node| node.value.copy(meter));
+fn selected(root: &Value, path: &[u8], only_first: bool, steps: &Steps) -> Result<Option<Value>> {
+    let nodes = Path::parse(path, steps)?.select(root, steps)?;
+    let mut values = nodes.iter().map(|node| node.value.copy(steps));
     if only_first {
         return values.next().transpose();
     }

@@ -5,10 +5,9 @@
 
 use bytes::Bytes;
 use resp::{Reply, ReplyError};
-use storage::View;
+use storage::{Steps, View};
 
 use super::document::{Target, load, no_key, no_path, wrong_type};
-use super::meter::Meter;
 use super::parse::parse;
 use super::path::Path;
 use super::print::print;
@@ -24,7 +23,7 @@ pub(super) trait Question {
     const PATH_MAY_BE_MISSING: bool = false;
 
     /// `None` for a value of another type.
-    fn answer(&self, value: &Value, meter: &Meter<'_>) -> Result<Option<Reply>>;
+    fn answer(&self, value: &Value, steps: &Steps) -> Result<Option<Reply>>;
 
     /// The reply where there is no document.
     fn without_key(target: &Target) -> Result<Reply, ReplyError> {
@@ -55,15 +54,15 @@ impl<Q: Question + Default> Read for Ask<Q> {
 /// The answers of all selected values, or of the first one for a legacy path.
 fn ask<Q: Question>(view: &View<'_>, target: &Target, question: &Q) -> Result<Reply> {
     let Some(text) = load(view, &target.key)? else { return Ok(Q::without_key(target)?) };
-    let meter = &Meter::new(view.steps());
-    let (path, root) = (Path::parse(&target.path, meter)?, parse(&text, meter)?);
-    let mut values = path.select(&root, meter)?.into_iter().map(|node| node.value);
+    let steps = view.steps();
+    let (path, root) = (Path::parse(&target.path, steps)?, parse(&text, steps)?);
+    let mut values = path.select(&root, steps)?.into_iter().map(|node| node.value);
     if !target.is_legacy() {
-        let answers = values.map(|value| Ok(question.answer(value, meter)?.unwrap_or(Reply::Null)));
+        let answers = values.map(|value| Ok(question.answer(value, steps)?.unwrap_or(Reply::Null)));
         return answers.collect::<Result<_>>().map(Reply::Array);
     }
     match values.next() {
-        Some(it) => Ok(question.answer(it, meter)?.ok_or_else(|| wrong_type(Q::EXPECTS, it))?),
+        Some(it) => Ok(question.answer(it, steps)?.ok_or_else(|| wrong_type(Q::EXPECTS, it))?),
         None if Q::PATH_MAY_BE_MISSING => Ok(Reply::Null),
         None => Err(no_path(&target.path).into()),
     }
@@ -76,7 +75,7 @@ pub(super) struct Type;
 impl Question for Type {
     const PATH_MAY_BE_MISSING: bool = true;
 
-    fn answer(&self, value: &Value, _: &Meter<'_>) -> Result<Option<Reply>> {
+    fn answer(&self, value: &Value, _: &Steps) -> Result<Option<Reply>> {
         Ok(Some(Reply::bulk(value.type_name())))
     }
 
@@ -96,7 +95,7 @@ pub(super) struct StrLen;
 impl Question for StrLen {
     const EXPECTS: &str = "string";
 
-    fn answer(&self, value: &Value, _: &Meter<'_>) -> Result<Option<Reply>> {
+    fn answer(&self, value: &Value, _: &Steps) -> Result<Option<Reply>> {
         let Value::String(text) = value else { return Ok(None) };
         Ok(Some(Reply::count(text.len())))
     }
@@ -109,7 +108,7 @@ pub(super) struct ArrLen;
 impl Question for ArrLen {
     const EXPECTS: &str = "array";
 
-    fn answer(&self, value: &Value, _: &Meter<'_>) -> Result<Option<Reply>> {
+    fn answer(&self, value: &Value, _: &Steps) -> Result<Option<Reply>> {
         let Value::Array(elements) = value else { return Ok(None) };
         Ok(Some(Reply::count(elements.len())))
     }
@@ -123,7 +122,7 @@ impl Question for ObjLen {
     const EXPECTS: &str = "object";
     const PATH_MAY_BE_MISSING: bool = true;
 
-    fn answer(&self, value: &Value, _: &Meter<'_>) -> Result<Option<Reply>> {
+    fn answer(&self, value: &Value, _: &Steps) -> Result<Option<Reply>> {
         let Value::Object(members) = value else { return Ok(None) };
         Ok(Some(Reply::count(members.len())))
     }
@@ -137,9 +136,9 @@ impl Question for ObjKeys {
     const EXPECTS: &str = "object";
     const PATH_MAY_BE_MISSING: bool = true;
 
-    fn answer(&self, value: &Value, meter: &Meter<'_>) -> Result<Option<Reply>> {
+    fn answer(&self, value: &Value, steps: &Steps) -> Result<Option<Reply>> {
         let Value::Object(members) = value else { return Ok(None) };
-        meter.spend(value.cost())?;
+        steps.spend(value.cost())?;
         Ok(Some(Reply::Array(members.keys().cloned().map(Reply::bulk).collect())))
     }
 }
@@ -149,8 +148,8 @@ impl Question for ObjKeys {
 pub(super) struct Memory;
 
 impl Question for Memory {
-    fn answer(&self, value: &Value, meter: &Meter<'_>) -> Result<Option<Reply>> {
-        Ok(Some(Reply::count(print(value, meter)?.len())))
+    fn answer(&self, value: &Value, steps: &Steps) -> Result<Option<Reply>> {
+        Ok(Some(Reply::count(print(value, steps)?.len())))
     }
 
     fn without_key(target: &Target) -> Result<Reply, ReplyError> {
@@ -163,8 +162,8 @@ impl Question for Memory {
 pub(super) struct Resp;
 
 impl Question for Resp {
-    fn answer(&self, value: &Value, meter: &Meter<'_>) -> Result<Option<Reply>> {
-        meter.spend(value.cost())?;
+    fn answer(&self, value: &Value, steps: &Steps) -> Result<Option<Reply>> {
+        steps.spend(value.cost())?;
         Ok(Some(to_resp(value)))
     }
 
@@ -208,7 +207,7 @@ impl Parse for ArrIndex {
 
 impl Read for ArrIndex {
     fn read(&self, view: &View<'_>) -> Result<Reply> {
-        let wanted = parse(&self.json, &Meter::new(view.steps()))?;
+        let wanted = parse(&self.json, view.steps())?;
         let stop = if self.stop == 0 { i64::MAX } else { self.stop };
         ask(view, &self.target, &IndexOf { wanted, start: self.start, stop })
     }
@@ -223,9 +222,9 @@ struct IndexOf {
 impl Question for IndexOf {
     const EXPECTS: &str = "array";
 
-    fn answer(&self, value: &Value, meter: &Meter<'_>) -> Result<Option<Reply>> {
+    fn answer(&self, value: &Value, steps: &Steps) -> Result<Option<Reply>> {
         let Value::Array(elements) = value else { return Ok(None) };
-        meter.spend(value.cost())?;
+        steps.spend(value.cost())?;
         let len = elements.len();
         // A start beyond the end is the last element.
         let start = clamped(self.start, len).min(len.saturating_sub(1));

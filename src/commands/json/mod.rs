@@ -1,7 +1,7 @@
 //! JSON documents, as RedisJSON has them in Redis 8: one row per command, and the files they are in.
 //!
 //! A [`document`] is stored as its text. A command [`parse`]s that into a [`value`], finds there what its [`path`]
-//! [`select`]s, and [`mod@print`]s the result; the [`meter`] counts all of it. So work grows with the document,
+//! [`select`]s, and [`mod@print`]s the result; all of it has a [`cost`]. So work grows with the document,
 //! however little of it is meant.
 
 use super::command::{Command, at_least, exactly};
@@ -10,11 +10,11 @@ use super::introspection::Help;
 use super::key_specs;
 
 mod arrays;
+mod cost;
 mod delete;
 mod document;
 mod get;
 mod inspect;
-mod meter;
 mod parse;
 mod path;
 mod patterns;

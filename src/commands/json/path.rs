@@ -13,7 +13,9 @@
 //! A *legacy* path is one without the `$`, and perhaps without the first dot. It selects the same, but commands
 //! answer with one result instead of an array of all.
 
-use super::meter::{CONTAINER, Meter};
+use storage::Steps;
+
+use super::cost::CONTAINER;
 use super::parse::too_deep;
 use super::scanner::Scanner;
 use super::value::Value;
@@ -94,9 +96,9 @@ pub fn with_root(path: &[u8]) -> Vec<u8> {
 }
 
 impl Path {
-    pub fn parse(text: &[u8], meter: &Meter<'_>) -> Result<Self> {
+    pub fn parse(text: &[u8], steps: &Steps) -> Result<Self> {
         // Nearly every byte may begin a list of something.
-        meter.spend(text.len() * CONTAINER)?;
+        steps.spend(text.len() as u64 * CONTAINER)?;
         let text = with_root(text);
         let mut parser = Parser { scanner: Scanner::new("path", &text)?, nesting: 0 };
         parser.scanner.require("$")?;

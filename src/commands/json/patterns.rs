@@ -6,8 +6,8 @@
 use std::collections::HashMap;
 
 use regex_lite::{Regex, RegexBuilder};
+use storage::Steps;
 
-use super::meter::Meter;
 use crate::commands::Result;
 
 /// Limits of a compiled pattern, in bytes.
@@ -22,24 +22,24 @@ pub struct Patterns(HashMap<String, Option<(Regex, usize)>>);
 
 impl Patterns {
     /// A pattern that is wrong or too large matches nothing, as in RedisJSON.
-    pub fn is_match(&mut self, pattern: &str, text: &str, meter: &Meter<'_>) -> Result<bool> {
+    pub fn is_match(&mut self, pattern: &str, text: &str, steps: &Steps) -> Result<bool> {
         if pattern.len() > PATTERN_BYTES_MAX {
             return Ok(false);
         }
-        meter.spend(pattern.len())?;
+        steps.spend(pattern.len() as u64)?;
         if !self.0.contains_key(pattern) {
-            self.0.insert(pattern.into(), compile(pattern, meter)?);
+            self.0.insert(pattern.into(), compile(pattern, steps)?);
         }
         let Some((regex, size)) = &self.0[pattern] else { return Ok(false) };
-        meter.spend((text.len() + 1) * (size / BYTES_PER_STEP))?;
+        steps.spend(((text.len() + 1) * (size / BYTES_PER_STEP)) as u64)?;
         Ok(regex.is_match(text))
     }
 }
 
-fn compile(pattern: &str, meter: &Meter<'_>) -> Result<Option<(Regex, usize)>> {
+fn compile(pattern: &str, steps: &Steps) -> Result<Option<(Regex, usize)>> {
     for size in SIZES {
         // Each state has room for each group.
-        meter.spend(size * (pattern.len() + 1))?;
+        steps.spend((size * (pattern.len() + 1)) as u64)?;
         if let Ok(regex) = RegexBuilder::new(pattern).size_limit(size).build() {
             return Ok(Some((regex, size)));
         }

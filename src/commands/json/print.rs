@@ -1,8 +1,9 @@
 //! From a value to text. A double has the fewest digits that tell it from all others, and never looks like an integer.
 
 use bytes::Bytes;
+use storage::Steps;
 
-use super::meter::{Meter, VALUE};
+use super::cost::VALUE;
 use super::value::Value;
 use crate::commands::Result;
 
@@ -20,13 +21,13 @@ pub struct Layout {
 }
 
 /// Without blanks.
-pub fn print(value: &Value, meter: &Meter<'_>) -> Result<Bytes> {
-    Layout::default().print(value, meter)
+pub fn print(value: &Value, steps: &Steps) -> Result<Bytes> {
+    Layout::default().print(value, steps)
 }
 
 impl Layout {
-    pub fn print(&self, value: &Value, meter: &Meter<'_>) -> Result<Bytes> {
-        let mut printer = Printer { layout: self, meter, depth: 0, out: Vec::new() };
+    pub fn print(&self, value: &Value, steps: &Steps) -> Result<Bytes> {
+        let mut printer = Printer { layout: self, steps, depth: 0, out: Vec::new() };
         printer.value(value)?;
         Ok(printer.out.into())
     }
@@ -34,14 +35,14 @@ impl Layout {
 
 struct Printer<'p> {
     layout: &'p Layout,
-    meter: &'p Meter<'p>,
+    steps: &'p Steps,
     depth: usize,
     out: Vec<u8>,
 }
 
 impl Printer<'_> {
     fn value(&mut self, value: &Value) -> Result<()> {
-        self.meter.spend(VALUE)?;
+        self.steps.spend(VALUE)?;
         match value {
             Value::Null => self.put("null"),
             Value::Bool(value) => self.put(if *value { "true" } else { "false" }),
@@ -83,7 +84,7 @@ impl Printer<'_> {
 
     fn new_line(&mut self) -> Result<()> {
         let Layout { indent, newline, .. } = self.layout;
-        self.meter.spend(newline.len() + self.depth * indent.len())?;
+        self.steps.spend((newline.len() + self.depth * indent.len()) as u64)?;
         self.out.extend_from_slice(newline);
         self.out.extend(indent.iter().cycle().take(self.depth * indent.len()));
         Ok(())
@@ -91,13 +92,13 @@ impl Printer<'_> {
 
     fn string(&mut self, text: &str) -> Result<()> {
         let escapes = text.bytes().filter(|byte| matches!(byte, ..b' ' | b'"' | b'\\')).count();
-        self.meter.spend(text.len() + escapes * ESCAPE_BYTES)?;
+        self.steps.spend((text.len() + escapes * ESCAPE_BYTES) as u64)?;
         serde_json::to_writer(&mut self.out, text).expect("writing to memory does not fail");
         Ok(())
     }
 
     fn put(&mut self, bytes: impl AsRef<[u8]>) -> Result<()> {
-        self.meter.spend(bytes.as_ref().len())?;
+        self.steps.spend(bytes.as_ref().len() as u64)?;
         self.out.extend_from_slice(bytes.as_ref());
         Ok(())
     }

@@ -4,11 +4,10 @@ use std::marker::PhantomData;
 
 use bytes::Bytes;
 use resp::{Reply, ReplyError};
-use storage::Txn;
+use storage::{Steps, Txn};
 
 use super::document::{ROOT, Target, wrong_type};
 use super::inspect::to_resp;
-use super::meter::Meter;
 use super::parse::parse;
 use super::print::print;
 use super::value::Value;
@@ -73,29 +72,29 @@ impl<O> Parse for Calculate<O> {
 
 impl<O: Operation> Write for Calculate<O> {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
-        let number = parse(&self.number, &Meter::new(txn.steps()))?;
+        let number = parse(&self.number, txn.steps())?;
         number.as_double().ok_or_else(|| refuse("ERR bad input number"))?;
-        let results = self.target.change_each(txn, |value, meter| {
+        let results = self.target.change_each(txn, |value, steps| {
             if value.as_double().is_none() {
                 return Ok(None);
             }
             *value = O::of(value, &number).ok_or_else(|| refuse("ERR result is not a number"))?;
-            value.copy(meter).map(Some)
+            value.copy(steps).map(Some)
         })?;
-        self.reply(results, &Meter::new(txn.steps()))
+        self.reply(results, txn.steps())
     }
 }
 
 impl<O> Calculate<O> {
     /// JSON in RESP2; in RESP3 an array of numbers, whatever the path.
-    fn reply(&self, results: Vec<Option<Value>>, meter: &Meter<'_>) -> Result<Reply> {
+    fn reply(&self, results: Vec<Option<Value>>, steps: &Steps) -> Result<Reply> {
         let all: Vec<_> = results.iter().map(|it| it.clone().unwrap_or(Value::Null)).collect();
         let numbers = Reply::Array(all.iter().map(to_resp).collect());
         let json = match self.target.is_legacy() {
             true => self.target.last(results, "a number")?,
             false => Value::Array(all),
         };
-        Ok(Reply::by_protocol(Reply::Bulk(print(&json, meter)?), numbers))
+        Ok(Reply::by_protocol(Reply::Bulk(print(&json, steps)?), numbers))
     }
 }
 
@@ -114,13 +113,13 @@ impl Parse for StrAppend {
 
 impl Write for StrAppend {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
-        let suffix = parse(&self.json, &Meter::new(txn.steps()))?;
+        let suffix = parse(&self.json, txn.steps())?;
         let Value::String(suffix) = &suffix else {
             return Err(wrong_type("string", &suffix).into());
         };
-        let results = self.target.change_each(txn, |value, meter| {
+        let results = self.target.change_each(txn, |value, steps| {
             let Value::String(text) = value else { return Ok(None) };
-            meter.spend(suffix.len())?;
+            steps.spend(suffix.len() as u64)?;
             text.push_str(suffix);
             Ok(Some(Reply::count(text.len())))
         })?;

@@ -64,11 +64,9 @@ impl<'t> Scanner<'t> {
         }
     }
 
-    /// Whether a number is next that has more significant digits than always fit 64 bits.
-    pub fn is_at_long_number(&self) -> bool {
-        let significant = self.rest.trim_start_matches(['-', '0', '.']).bytes();
-        let mut digits = significant.filter(|byte| *byte != b'.').take_while(u8::is_ascii_digit);
-        digits.nth(u64::MAX.ilog10() as usize).is_some()
+    /// See [`resp::number::rounding_steps`], of what is next.
+    pub fn rounding_steps(&self) -> u64 {
+        resp::number::rounding_steps(self.rest.as_bytes())
     }
 
     fn number(&mut self) -> Option<Value> {

@@ -4,7 +4,9 @@
 
 use std::cmp::Ordering;
 
-use super::meter::{Meter, VALUE};
+use storage::Steps;
+
+use super::cost::VALUE;
 use super::path::{Operand, Operator, Path, Segment, Selector, Test};
 use super::patterns::Patterns;
 use super::value::{Place, Value};
@@ -18,13 +20,13 @@ pub struct Node<'v> {
 
 impl Path {
     /// In the order of the path's selectors; a value may be among them more than once.
-    pub fn select<'v>(&self, root: &'v Value, meter: &Meter<'_>) -> Result<Vec<Node<'v>>> {
-        Search { root, meter, patterns: Patterns::default() }.follow(self, root)
+    pub fn select<'v>(&self, root: &'v Value, steps: &Steps) -> Result<Vec<Node<'v>>> {
+        Search { root, steps, patterns: Patterns::default() }.follow(self, root)
     }
 
     /// The places of what is selected and not within something else that is: each once, in order.
-    pub fn outermost(&self, root: &Value, meter: &Meter<'_>) -> Result<Vec<Place>> {
-        let mut places: Vec<_> = self.select(root, meter)?.into_iter().map(|it| it.place).collect();
+    pub fn outermost(&self, root: &Value, steps: &Steps) -> Result<Vec<Place>> {
+        let mut places: Vec<_> = self.select(root, steps)?.into_iter().map(|it| it.place).collect();
         places.sort();
         places.dedup_by(|inner, outer| inner.starts_with(outer));
         Ok(places)
@@ -43,7 +45,7 @@ pub fn clamped(index: i64, len: usize) -> usize {
 
 struct Search<'v, 'm> {
     root: &'v Value,
-    meter: &'m Meter<'m>,
+    steps: &'m Steps,
     patterns: Patterns,
 }
 
@@ -69,7 +71,7 @@ impl<'v> Search<'v, '_> {
         let (value, parent) = (node.value, found.len());
         found.push(node);
         for (at, child) in value.children().enumerate() {
-            self.meter.spend(VALUE / 10)?;
+            self.steps.spend(VALUE / 10)?;
             if child.child(0).is_some() {
                 self.descend(self.node(&found[parent], at, child)?, found)?;
             }
@@ -84,8 +86,9 @@ impl<'v> Search<'v, '_> {
         found: &mut Vec<Node<'v>>,
     ) -> Result<()> {
         for selector in by {
-            self.meter
-                .spend(VALUE + if let Selector::Name(name) = selector { name.len() } else { 0 })?;
+            self.steps.spend(
+                VALUE + if let Selector::Name(name) = selector { name.len() as u64 } else { 0 },
+            )?;
             for at in positions(selector, parent.value) {
                 let Some(child) = parent.value.child(at) else { break };
                 match selector {
@@ -98,12 +101,12 @@ impl<'v> Search<'v, '_> {
     }
 
     fn node(&self, parent: &Node<'v>, at: usize, value: &'v Value) -> Result<Node<'v>> {
-        self.meter.spend(VALUE + parent.place.len() * size_of::<u64>())?;
+        self.steps.spend(VALUE + (parent.place.len() * size_of::<u64>()) as u64)?;
         Ok(Node { value, place: [&parent.place[..], &[at]].concat() })
     }
 
     fn holds(&mut self, test: &Test, current: &'v Value) -> Result<bool> {
-        self.meter.spend(VALUE / 2)?;
+        self.steps.spend(VALUE / 2)?;
         Ok(match test {
             Test::Any(tests) => self.is_any(true, tests, current)?,
             Test::All(tests) => !self.is_any(false, tests, current)?,
@@ -140,7 +143,7 @@ impl<'v> Search<'v, '_> {
     }
 
     fn compare(&mut self, left: &Value, operator: Operator, right: &Value) -> Result<bool> {
-        self.meter.spend(left.cost())?;
+        self.steps.spend(left.cost())?;
         let is = |wanted: fn(Ordering) -> bool| order(left, right).is_some_and(wanted);
         Ok(match (operator, left, right) {
             (Operator::Equal, ..) => is(Ordering::is_eq),
@@ -150,7 +153,7 @@ impl<'v> Search<'v, '_> {
             (Operator::GreaterOrEqual, ..) => is(Ordering::is_ge),
             (Operator::Greater, ..) => is(Ordering::is_gt),
             (Operator::Matches, Value::String(text), Value::String(pattern)) => {
-                self.patterns.is_match(pattern, text, self.meter)?
+                self.patterns.is_match(pattern, text, self.steps)?
             }
             (Operator::Matches, ..) => false,
         })

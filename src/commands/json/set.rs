@@ -3,10 +3,9 @@
 use bytes::Bytes;
 use indexmap::IndexMap;
 use resp::{Reply, ReplyError};
-use storage::{Kind, Txn};
+use storage::{Kind, Steps, Txn};
 
 use super::document::{Target, load, text_to_store};
-use super::meter::Meter;
 use super::parse::parse;
 use super::path::{Path, Segment, Selector, is_root};
 use super::print::print;
@@ -43,7 +42,7 @@ impl Parse for Set {
 impl Write for Set {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
         let old = load(&txn.view(), &self.target.key)?;
-        let Some(new) = self.applied_to(old, &Meter::new(txn.steps()))? else {
+        let Some(new) = self.applied_to(old, txn.steps())? else {
             return Ok(Reply::Null);
         };
         txn.set_blob(&self.target.key, Kind::Json, &new)?;
@@ -57,33 +56,33 @@ impl Set {
     }
 
     /// The new text of the document, if anything is set.
-    fn applied_to(&self, old: Option<Bytes>, meter: &Meter<'_>) -> Result<Option<Bytes>> {
-        let (value, is_root) = (parse(&self.json, meter)?, is_root(&self.target.path));
+    fn applied_to(&self, old: Option<Bytes>, steps: &Steps) -> Result<Option<Bytes>> {
+        let (value, is_root) = (parse(&self.json, steps)?, is_root(&self.target.path));
         match (old, self.mode) {
             (None, Mode::IfPresent) => Ok(None),
             (None, _) | (_, Mode::Always | Mode::IfPresent) if is_root => {
-                print(&value, meter).map(Some)
+                print(&value, steps).map(Some)
             }
             (None, _) => Err(refuse("ERR new objects must be created at the root").into()),
             (Some(old), _) => {
-                let mut root = parse(&old, meter)?;
-                let is_set = self.put(&mut root, value, meter)?;
-                is_set.then(|| text_to_store(&root, meter)).transpose()
+                let mut root = parse(&old, steps)?;
+                let is_set = self.put(&mut root, value, steps)?;
+                is_set.then(|| text_to_store(&root, steps)).transpose()
             }
         }
     }
 
-    fn put(&self, root: &mut Value, value: Value, meter: &Meter<'_>) -> Result<bool> {
-        let path = Path::parse(&self.target.path, meter)?;
-        let places = path.outermost(root, meter)?;
+    fn put(&self, root: &mut Value, value: Value, steps: &Steps) -> Result<bool> {
+        let path = Path::parse(&self.target.path, steps)?;
+        let places = path.outermost(root, steps)?;
         if places.is_empty() {
-            return Ok(self.mode != Mode::IfPresent && add_member(root, path, value, meter)?);
+            return Ok(self.mode != Mode::IfPresent && add_member(root, path, value, steps)?);
         }
         for place in places {
             match (root.at_mut(&place), self.mode) {
                 (None, _) | (_, Mode::IfMissing) => return Ok(false),
-                (Some(old), Mode::Merge) => merge(old, value.copy(meter)?),
-                (Some(old), _) => *old = value.copy(meter)?,
+                (Some(old), Mode::Merge) => merge(old, value.copy(steps)?),
+                (Some(old), _) => *old = value.copy(steps)?,
             }
         }
         Ok(true)
@@ -91,7 +90,7 @@ impl Set {
 }
 
 /// Adds the member that a path ends with, if the rest of it leads to an object.
-fn add_member(root: &mut Value, mut path: Path, value: Value, meter: &Meter<'_>) -> Result<bool> {
+fn add_member(root: &mut Value, mut path: Path, value: Value, steps: &Steps) -> Result<bool> {
     if path.0.iter().any(|segment| segment.singular().is_none()) {
         return Err(refuse("ERR wrong static path").into());
     }
@@ -99,7 +98,7 @@ fn add_member(root: &mut Value, mut path: Path, value: Value, meter: &Meter<'_>)
     let Some(Selector::Name(name)) = last.as_ref().and_then(Segment::singular) else {
         return Err(refuse("ERR array index out of range").into());
     };
-    let parent = path.outermost(root, meter)?.pop().and_then(|place| root.at_mut(&place));
+    let parent = path.outermost(root, steps)?.pop().and_then(|place| root.at_mut(&place));
     let Some(Value::Object(members)) = parent else { return Ok(false) };
     members.insert(name.clone(), value);
     Ok(true)
@@ -153,14 +152,14 @@ impl Parse for MSet {
 impl Write for MSet {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
         // Nothing is stored before all have succeeded: within MULTI an error takes nothing back.
-        let (mut texts, meter) = (IndexMap::<_, Bytes>::new(), Meter::new(txn.steps()));
+        let (mut texts, steps) = (IndexMap::<_, Bytes>::new(), txn.steps());
         for set in &self.0 {
             let key = &set.target.key;
             let old = match texts.get(key) {
                 Some(text) => Some(text.clone()),
                 None => load(&txn.view(), key)?,
             };
-            texts.extend(set.applied_to(old, &meter)?.map(|new| (key, new)));
+            texts.extend(set.applied_to(old, steps)?.map(|new| (key, new)));
         }
         texts.iter().try_for_each(|(key, text)| txn.set_blob(key, Kind::Json, text))?;
         Ok(Reply::OK)

@@ -5,8 +5,9 @@
 //!   That bounds every recursion over a value.
 
 use indexmap::IndexMap;
+use storage::Steps;
 
-use super::meter::{CONTAINER, Meter, VALUE};
+use super::cost::{CONTAINER, VALUE};
 use crate::commands::Result;
 
 /// Arrays and objects within each other, as in RedisJSON.
@@ -90,21 +91,21 @@ impl Value {
     }
 
     /// What it costs to copy or compare all of it.
-    pub fn cost(&self) -> usize {
+    pub fn cost(&self) -> u64 {
         let own = match self {
-            Self::String(text) => text.len(),
+            Self::String(text) => text.len() as u64,
             Self::Array(_) => CONTAINER,
             Self::Object(members) => {
-                members.keys().fold(CONTAINER, |sum, it| sum + VALUE + it.len())
+                members.keys().fold(CONTAINER, |sum, it| sum + VALUE + it.len() as u64)
             }
             _ => 0,
         };
-        VALUE + own + self.children().map(Self::cost).sum::<usize>()
+        VALUE + own + self.children().map(Self::cost).sum::<u64>()
     }
 
     /// A clone that is paid for.
-    pub fn copy(&self, meter: &Meter<'_>) -> Result<Self> {
-        meter.spend(self.cost())?;
+    pub fn copy(&self, steps: &Steps) -> Result<Self> {
+        steps.spend(self.cost())?;
         Ok(self.clone())
     }
 }

@@ -168,18 +168,3 @@ fn patterns_neither_backtrack_nor_overflow_the_stack() {
         assert_eq!(document.get(&format!("$[?(@ =~ '{pattern}')]")), json!([]));
     }
 }
-
-#[test]
-fn a_read_that_is_too_much_work_is_refused() {
-    let document = Document::new();
-    document.set(&("[".repeat(128) + &"]".repeat(128)));
-    let reply = document.ask("GET", &["$..[?(@..[?(@..[?(@..[?(@..a)])])])]"]);
-    assert!(refusal(reply).to_string().ends_with("too much work"));
-}
-
-#[test]
-fn numbers_that_are_slow_to_round_are_charged_for_it() {
-    let set = |number| Document::new().set(&format!("[{}]", vec![number; 32_000].join(",")));
-    assert!(refusal(set("8.988465674311580536567e307")).to_string().ends_with("too much work"));
-    assert_eq!([set("8.98846567431158e307"), set("8.988465674311580536567")], [Reply::OK; 2]);
-}

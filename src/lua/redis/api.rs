@@ -83,7 +83,7 @@ fn request(vm: &mut Vm<'_>, args: Args<'_>) -> Result<Result<Vec<Bytes>, &'stati
 
 /// Any word may be read as a number, before its command charges anything.
 fn word_steps(value: &Value) -> usize {
-    if let Value::String(text) = value { crate::number::rounding_steps(text) } else { 0 }
+    if let Value::String(text) = value { number::rounding_steps(text) as usize } else { 0 }
 }
 
 /// Unlike Lua's own conversion, this one loses no digit.

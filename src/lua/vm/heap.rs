@@ -108,7 +108,8 @@ impl Vm<'_> {
         Ok(match value {
             Value::Number(value) => Some(*value),
             Value::String(text) => {
-                self.spend(20 + 4 * text.len() + number::rounding_steps(text.trim_ascii()))?;
+                let rounding = resp::number::rounding_steps(text.trim_ascii());
+                self.spend(20 + 4 * text.len() + rounding as usize)?;
                 number::parse(text)
             }
             _ => None,

@@ -121,7 +121,7 @@ impl Decoder<'_, '_> {
                 Token::Punctuation(byte)
             }
             _ => {
-                self.vm.spend(number::rounding_steps(self.rest))?;
+                self.vm.spend(resp::number::rounding_steps(self.rest) as usize)?;
                 self.word()
             }
         };
