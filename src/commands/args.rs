@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use resp::{ReplyError, number};
 
-use super::{Command, DATABASES};
+use super::{Command, DATABASES, Group};
 
 /// The arguments of one request that have not been read yet.
 #[derive(Debug, Clone)]
@@ -26,6 +26,15 @@ impl<'a> Args<'a> {
     /// The command these arguments were given to.
     pub fn command(&self) -> &'static Command {
         self.command
+    }
+
+    /// What it may cost to round those that are scores or coordinates, of which a request may have any number.
+    pub fn rounding_steps(&self) -> u64 {
+        if !matches!(self.command.group, Group::SortedSet | Group::Geo) {
+            return 0;
+        }
+        let numbers = self.rest.iter().map(|word| word.strip_prefix(b"(").unwrap_or(word));
+        numbers.map(number::rounding_steps).sum()
     }
 
     /// The command's name as the client wrote it.

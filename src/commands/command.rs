@@ -346,6 +346,12 @@ impl Command {
         self.hint(Hints::DENY_OOM)
     }
 
+    /// A short request can ask for any amount of time and memory, however little data there is: so it has a budget
+    /// also outside of the log.
+    pub const fn read_budget(self) -> Self {
+        self.hint(Hints::READ_BUDGET)
+    }
+
     /// For administrators.
     pub const fn for_admins(self) -> Self {
         self.hint(Hints::ADMIN)
@@ -495,6 +501,10 @@ impl Command {
     /// Whether it may grow the data.
     pub const fn is_denied_on_oom(&self) -> bool {
         self.hints.contains(Hints::DENY_OOM)
+    }
+
+    pub(super) const fn needs_read_budget(&self) -> bool {
+        self.hints.contains(Hints::READ_BUDGET)
     }
 
     /// Whether the slow log passes it over.

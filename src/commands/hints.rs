@@ -28,6 +28,7 @@ impl Hints {
     pub(super) const MOVABLE_KEYS: Self = Self(1 << 15);
     pub(super) const PUB_SUB: Self = Self(1 << 16);
     pub(super) const SUBSCRIBERS: Self = Self(1 << 17);
+    pub(super) const READ_BUDGET: Self = Self(1 << 23);
     pub(super) const SCRIPT: Self = Self(1 << 24);
     pub(super) const NO_DATA: Self = Self(1 << 25);
 

@@ -37,6 +37,8 @@ pub fn lookups<'r>(db: u32, request: &'r [Bytes]) -> impl Iterator<Item = Lookup
         move |key: &'r Bytes| Lookup { db, key: Cow::Borrowed(key), name: None, score: None };
     let of_name = move |key, at: usize| {
         let score = request.get(at - 1).filter(|_| place == Place::SCORED);
+        // Nothing has been charged yet.
+        let score = score.filter(|it| number::rounding_steps(it) == 0);
         let name = request.get(at).map(|name| &name[..]);
         Lookup { name, score: score.and_then(|it| number::parse_f64(it)), ..of_key(key) }
     };

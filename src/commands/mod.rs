@@ -88,7 +88,13 @@ pub const DATABASES: u32 = 16;
 /// Runs one request inside a transaction: from the log, from EXEC, from a script.
 pub fn run(txn: &mut Txn<'_>, request: &[Bytes]) -> Result<Reply> {
     let command = table::resolve_at(txn.level(), request)?;
-    let args = &mut Args::new(command, request);
+    run_args(txn, &mut Args::new(command, request))
+}
+
+/// The same for a request that was resolved before.
+fn run_args(txn: &mut Txn<'_>, args: &mut Args<'_>) -> Result<Reply> {
+    let command = args.command();
+    txn.steps().spend(args.rounding_steps())?;
     txn.begin_event(command.event);
     let reply = match command.handler {
         Handler::Write { apply, .. } => apply(txn, args),
@@ -128,36 +134,33 @@ pub fn read(view: &View<'_>, request: &[Bytes], seed: u64) -> Result<Reply> {
     resolve(request)?.answer(view, request, seed)
 }
 
+/// The same for a request that was resolved before, and has its budget if it needs one.
+fn read_args(view: &View<'_>, args: &mut Args<'_>, seed: u64) -> Result<Reply> {
+    view.steps().spend(args.rounding_steps())?;
+    let reply = match args.command().handler {
+        Handler::Read { read, .. } => read(view, args),
+        Handler::Sample { sample, .. } => sample(view, args, seed),
+        Handler::Local(answer) => Ok(answer(args)?),
+        _ if args.command().is_script() => scripting::answer(view, args, seed),
+        _ => Err(not_in_the_log().into()),
+    };
+    view.steps().check()?;
+    reply
+}
+
+fn within_read_budget(view: &View<'_>, read: impl FnOnce() -> Result<Reply>) -> Result<Reply> {
+    view.steps().within_read_budget(read).map_err(|steps| {
+        errors::refuse(format!(
+            "ERR the request takes more than {steps} steps of work; see limits.request_steps_max"
+        ))
+    })?
+}
+
 impl Command {
     /// As [`read`], for a request that was resolved before.
     pub fn answer(&'static self, view: &View<'_>, request: &[Bytes], seed: u64) -> Result<Reply> {
-        let evaluate = || self.evaluate(view, request, seed);
-        if !self.needs_read_budget() {
-            return evaluate();
-        }
-        view.steps().within_read_budget(evaluate).map_err(|steps| {
-            errors::refuse(format!(
-                "ERR the request takes more than {steps} steps of work; see limits.request_steps_max"
-            ))
-        })?
-    }
-
-    /// Whether a short request can ask for any amount of time and memory, however little data there is.
-    fn needs_read_budget(&self) -> bool {
-        self.is_script() || self.group.module().is_some()
-    }
-
-    fn evaluate(&'static self, view: &View<'_>, request: &[Bytes], seed: u64) -> Result<Reply> {
-        let args = &mut Args::new(self, request);
-        let reply = match self.handler {
-            Handler::Read { read, .. } => read(view, args),
-            Handler::Sample { sample, .. } => sample(view, args, seed),
-            Handler::Local(answer) => Ok(answer(args)?),
-            _ if self.is_script() => scripting::answer(view, args, seed),
-            _ => Err(not_in_the_log().into()),
-        };
-        view.steps().check()?;
-        reply
+        let read = || read_args(view, &mut Args::new(self, request), seed);
+        if self.needs_read_budget() { within_read_budget(view, read) } else { read() }
     }
 
     /// As [`Command::answer`], but piece by piece if the answer may be long.
@@ -171,7 +174,9 @@ impl Command {
         if let Handler::Read { give, .. } = self.handler
             && !self.needs_read_budget()
         {
-            return give(view, &mut Args::new(self, request), out);
+            let args = &mut Args::new(self, request);
+            view.steps().spend(args.rounding_steps())?;
+            return give(view, args, out);
         }
         let _ = out.reply(&self.answer(view, request, seed)?);
         Ok(())

@@ -360,7 +360,7 @@ settings! {
         tracked_bytes_max: Bytes = "128mb" .within(MB, 64 * GB).share(64).live();
         /// What one write or transaction may cost when it is applied, for which all others wait: in
         /// steps of about a nanosecond, of which each byte that it writes takes one. One that takes
-        /// more fails as a whole. It also limits reads by scripts, of JSON and of filters.
+        /// more fails as a whole. It also limits SORT_RO, and reads by scripts, of JSON and of filters.
         request_steps_max: u64 = "1000000000" .within(1_000_000, 1_000_000_000_000).share(8);
         /// Where the data is larger than the memory for it: how many keys or pages of collections
         /// one write or transaction may be expected to read from the disk. So many take all of

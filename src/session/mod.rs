@@ -24,6 +24,9 @@ use crate::commands::{self, Args, Command, Handler, Wait};
 use transaction::Transaction;
 pub use transaction::{Exec, LocalStep};
 
+/// Other clients wait while a write is checked. If that may take longer, the log finds its errors, within a budget.
+const CHECK_STEPS_MAX: u64 = 1_000_000;
+
 /// What must happen to answer a request.
 #[derive(Debug)]
 pub enum Plan {
@@ -278,6 +281,9 @@ impl Session {
             }
             _ if command.is_script() && gate.is_query(command, &request) => {
                 return Ok(Plan::Read(self.query(command, request)));
+            }
+            Handler::Write { .. } if args.rounding_steps() > CHECK_STEPS_MAX => {
+                return Ok(Plan::Write(command, self.item(request)));
             }
             Handler::Write { check, .. } => match check(args) {
                 Ok(()) => return Ok(Plan::Write(command, self.item(request))),

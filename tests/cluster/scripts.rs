@@ -90,11 +90,13 @@ fn reads_that_compute_end_at_the_budget_of_their_node() {
     let node = &cluster.nodes[0];
     let nested = "[".repeat(100) + &"]".repeat(100);
     assert_eq!(node.ask(&["JSON.SET", "doc", "$", &nested]), Reply::OK);
+    node.ask(&[&["RPUSH", "list"][..], &["8.988465674311580536567e307"; 400]].concat());
     let large = load(node, "return #('a'):rep(1e7)");
     let endless = load(node, "while true do redis.pcall('JSON.GET', 'doc') end");
     for request in [
         ["EVALSHA_RO", &large, "0"],
         ["EVALSHA_RO", &endless, "0"],
+        ["SORT_RO", "list", "DESC"],
         ["JSON.TYPE", "doc", "$..*..*..*"],
         ["JSON.GET", "doc", "$..[?(@..[?(@..[?(@..[?(@..a)])])])]"],
     ] {

@@ -33,25 +33,23 @@ pub(super) static TABLE: &[Command] = &Command::family(
             .fast()
             .no_event()
             .docs("1.0.0", BY_HASHES, "Adds an item to a Bloom filter, creating it.", "key item"),
-        Command::read::<Card>("bf.card", exactly(2), key_specs::READ).fast().docs(
+        Command::read::<Card>("bf.card", exactly(2), key_specs::READ).read_budget().fast().docs(
             "2.4.4",
             "O(1)",
             "Counts the items that a Bloom filter took for new.",
             "key",
         ),
-        Command::read::<Debug>("bf.debug", exactly(2), key_specs::READ).fast().docs(
+        Command::read::<Debug>("bf.debug", exactly(2), key_specs::READ).read_budget().fast().docs(
             "1.0.0",
             "O(1)",
             "Describes the layers of a Bloom filter.",
             "key",
         ),
-        Command::read::<Exists>("bf.exists", exactly(3), key_specs::READ).fast().docs(
-            "1.0.0",
-            BY_HASHES,
-            "Tells whether an item may have been added.",
-            "key item",
-        ),
-        Command::read::<Info>("bf.info", at_least(2), key_specs::READ).fast().docs(
+        Command::read::<Exists>("bf.exists", exactly(3), key_specs::READ)
+            .read_budget()
+            .fast()
+            .docs("1.0.0", BY_HASHES, "Tells whether an item may have been added.", "key item"),
+        Command::read::<Info>("bf.info", at_least(2), key_specs::READ).read_budget().fast().docs(
             "1.0.0",
             "O(1)",
             "Describes a Bloom filter.",
@@ -80,7 +78,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
             .denies_oom()
             .no_event()
             .docs("1.0.0", BY_HASHES, "Adds items to a Bloom filter, creating it.", "key item..."),
-        Command::read::<MExists>("bf.mexists", at_least(3), key_specs::READ).docs(
+        Command::read::<MExists>("bf.mexists", at_least(3), key_specs::READ).read_budget().docs(
             "1.0.0",
             BY_HASHES,
             "Tells of each item whether it may have been added.",
@@ -96,7 +94,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
                 "Creates a Bloom filter.",
                 "key error-rate:double capacity:integer [EXPANSION expansion:integer] [NONSCALING]",
             ),
-        Command::read::<ScanDump>("bf.scandump", exactly(3), key_specs::READ).docs(
+        Command::read::<ScanDump>("bf.scandump", exactly(3), key_specs::READ).read_budget().docs(
             "1.0.0",
             BY_CHUNK,
             "Returns a Bloom filter chunk by chunk.",

@@ -19,58 +19,57 @@ pub(super) use sketch::TYPE;
 
 const BY_DEPTH: &str = "O(D) for every item, where D is the depth";
 
-pub(super) static TABLE: &[Command] = &Command::family(
-    Group::CountMin,
-    [
-        Command::write::<IncrBy>("cms.incrby", at_least(4), key_specs::EDIT)
-            .denies_oom()
-            .no_event()
-            .docs(
+pub(super) static TABLE: &[Command] =
+    &Command::family(
+        Group::CountMin,
+        [
+            Command::write::<IncrBy>("cms.incrby", at_least(4), key_specs::EDIT)
+                .denies_oom()
+                .no_event()
+                .docs(
+                    "2.0.0",
+                    BY_DEPTH,
+                    "Counts items in a sketch.",
+                    "key {item increment:integer}...",
+                ),
+            Command::read::<Info>("cms.info", exactly(2), key_specs::READ)
+                .read_budget()
+                .fast()
+                .docs("2.0.0", "O(1)", "Describes a sketch.", "key"),
+            Command::write::<InitByDim>("cms.initbydim", exactly(4), key_specs::CREATE)
+                .denies_oom()
+                .fast()
+                .no_event()
+                .docs(
+                    "2.0.0",
+                    "O(1)",
+                    "Creates a sketch of a size.",
+                    "key width:integer depth:integer",
+                ),
+            Command::write::<InitByProb>("cms.initbyprob", exactly(4), key_specs::CREATE)
+                .denies_oom()
+                .fast()
+                .no_event()
+                .docs(
+                    "2.0.0",
+                    "O(1)",
+                    "Creates a sketch of an accuracy.",
+                    "key error-rate:double probability:double",
+                ),
+            Command::write::<Merge>("cms.merge", at_least(4), key_specs::COMBINE_COUNTED)
+                .denies_oom()
+                .no_event()
+                .docs(
+                    "2.0.0",
+                    "O(N) where N is the size of all sketches",
+                    "Replaces the counts of a sketch by the sums of others.",
+                    "destination:key numkeys:integer source:key... [WEIGHTS weight:integer...]",
+                ),
+            Command::read::<Query>("cms.query", at_least(3), key_specs::READ).read_budget().docs(
                 "2.0.0",
                 BY_DEPTH,
-                "Counts items in a sketch.",
-                "key {item increment:integer}...",
+                "Estimates how often items were counted.",
+                "key item...",
             ),
-        Command::read::<Info>("cms.info", exactly(2), key_specs::READ).fast().docs(
-            "2.0.0",
-            "O(1)",
-            "Describes a sketch.",
-            "key",
-        ),
-        Command::write::<InitByDim>("cms.initbydim", exactly(4), key_specs::CREATE)
-            .denies_oom()
-            .fast()
-            .no_event()
-            .docs(
-                "2.0.0",
-                "O(1)",
-                "Creates a sketch of a size.",
-                "key width:integer depth:integer",
-            ),
-        Command::write::<InitByProb>("cms.initbyprob", exactly(4), key_specs::CREATE)
-            .denies_oom()
-            .fast()
-            .no_event()
-            .docs(
-                "2.0.0",
-                "O(1)",
-                "Creates a sketch of an accuracy.",
-                "key error-rate:double probability:double",
-            ),
-        Command::write::<Merge>("cms.merge", at_least(4), key_specs::COMBINE_COUNTED)
-            .denies_oom()
-            .no_event()
-            .docs(
-                "2.0.0",
-                "O(N) where N is the size of all sketches",
-                "Replaces the counts of a sketch by the sums of others.",
-                "destination:key numkeys:integer source:key... [WEIGHTS weight:integer...]",
-            ),
-        Command::read::<Query>("cms.query", at_least(3), key_specs::READ).docs(
-            "2.0.0",
-            BY_DEPTH,
-            "Estimates how often items were counted.",
-            "key item...",
-        ),
-    ],
-);
+        ],
+    );

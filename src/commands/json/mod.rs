@@ -42,12 +42,14 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::write::<ArrAppend>("json.arrappend", at_least(4), key_specs::EDIT)
             .denies_oom()
             .docs("1.0.0", LINEAR, "Appends values to arrays.", "key path json..."),
-        Command::read::<ArrIndex>("json.arrindex", at_least(4), key_specs::READ).docs(
-            "1.0.0",
-            LINEAR,
-            "Finds the first position of a value in arrays.",
-            "key path json [start:integer [stop:integer]]",
-        ),
+        Command::read::<ArrIndex>("json.arrindex", at_least(4), key_specs::READ)
+            .read_budget()
+            .docs(
+                "1.0.0",
+                LINEAR,
+                "Finds the first position of a value in arrays.",
+                "key path json [start:integer [stop:integer]]",
+            ),
         Command::write::<ArrInsert>("json.arrinsert", at_least(5), key_specs::EDIT)
             .denies_oom()
             .docs(
@@ -56,12 +58,9 @@ pub(super) static TABLE: &[Command] = &Command::family(
                 "Inserts values into arrays, before an index.",
                 "key path index:integer json...",
             ),
-        Command::read::<Ask<ArrLen>>("json.arrlen", at_least(2), key_specs::READ).docs(
-            "1.0.0",
-            LINEAR,
-            "Returns the lengths of arrays.",
-            "key [path]",
-        ),
+        Command::read::<Ask<ArrLen>>("json.arrlen", at_least(2), key_specs::READ)
+            .read_budget()
+            .docs("1.0.0", LINEAR, "Returns the lengths of arrays.", "key [path]"),
         Command::write::<ArrPop>("json.arrpop", at_least(2), key_specs::TAKE).docs(
             "1.0.0",
             LINEAR,
@@ -95,7 +94,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::write::<Del>("json.forget", at_least(2), key_specs::REMOVE_FROM)
             .event("json.del")
             .docs("1.0.0", LINEAR, "Deletes values, or the whole document.", "key [path]"),
-        Command::read::<Get>("json.get", at_least(2), key_specs::READ).docs(
+        Command::read::<Get>("json.get", at_least(2), key_specs::READ).read_budget().docs(
             "1.0.0",
             LINEAR,
             "Returns values as JSON.",
@@ -107,12 +106,14 @@ pub(super) static TABLE: &[Command] = &Command::family(
             "Applies a merge patch to values.",
             "key path json",
         ),
-        Command::read::<MGet>("json.mget", at_least(3), key_specs::READ_BUT_LAST).docs(
-            "1.0.0",
-            LINEAR_IN_ALL,
-            "Returns values of several documents as JSON.",
-            "key... path",
-        ),
+        Command::read::<MGet>("json.mget", at_least(3), key_specs::READ_BUT_LAST)
+            .read_budget()
+            .docs(
+                "1.0.0",
+                LINEAR_IN_ALL,
+                "Returns values of several documents as JSON.",
+                "key... path",
+            ),
         Command::write::<MSet>("json.mset", at_least(4), key_specs::CHANGE_TRIPLES)
             .denies_oom()
             .docs(
@@ -139,19 +140,13 @@ pub(super) static TABLE: &[Command] = &Command::family(
             "Raises numbers to a power.",
             "key path number:double",
         ),
-        Command::read::<Ask<ObjKeys>>("json.objkeys", at_least(2), key_specs::READ).docs(
-            "1.0.0",
-            LINEAR,
-            "Returns the names of the members of objects.",
-            "key [path]",
-        ),
-        Command::read::<Ask<ObjLen>>("json.objlen", at_least(2), key_specs::READ).docs(
-            "1.0.0",
-            LINEAR,
-            "Counts the members of objects.",
-            "key [path]",
-        ),
-        Command::read::<Ask<Resp>>("json.resp", at_least(2), key_specs::READ).docs(
+        Command::read::<Ask<ObjKeys>>("json.objkeys", at_least(2), key_specs::READ)
+            .read_budget()
+            .docs("1.0.0", LINEAR, "Returns the names of the members of objects.", "key [path]"),
+        Command::read::<Ask<ObjLen>>("json.objlen", at_least(2), key_specs::READ)
+            .read_budget()
+            .docs("1.0.0", LINEAR, "Counts the members of objects.", "key [path]"),
+        Command::read::<Ask<Resp>>("json.resp", at_least(2), key_specs::READ).read_budget().docs(
             "1.0.0",
             LINEAR,
             "Returns values as nested replies.",
@@ -166,19 +161,16 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::write::<StrAppend>("json.strappend", at_least(3), key_specs::EDIT)
             .denies_oom()
             .docs("1.0.0", LINEAR, "Appends to strings.", "key [path] json"),
-        Command::read::<Ask<StrLen>>("json.strlen", at_least(2), key_specs::READ).docs(
-            "1.0.0",
-            LINEAR,
-            "Returns the lengths of strings in bytes.",
-            "key [path]",
-        ),
+        Command::read::<Ask<StrLen>>("json.strlen", at_least(2), key_specs::READ)
+            .read_budget()
+            .docs("1.0.0", LINEAR, "Returns the lengths of strings in bytes.", "key [path]"),
         Command::write::<Toggle>("json.toggle", exactly(3), key_specs::EDIT).docs(
             "2.0.0",
             LINEAR,
             "Negates booleans.",
             "key path",
         ),
-        Command::read::<Ask<Type>>("json.type", at_least(2), key_specs::READ).docs(
+        Command::read::<Ask<Type>>("json.type", at_least(2), key_specs::READ).read_budget().docs(
             "1.0.0",
             LINEAR,
             "Returns the types of values.",
@@ -197,6 +189,7 @@ static DEBUG: &[Command] = &Command::family(
             "",
         ),
         Command::read::<Ask<Memory>>("json.debug|memory", at_least(3), key_specs::READ_SECOND)
+            .read_budget()
             .docs("1.0.0", LINEAR, "Returns how many bytes values take.", "key [path]"),
     ],
 );

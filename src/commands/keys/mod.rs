@@ -225,6 +225,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
             .event("sortstore")
             .docs("1.0.0", SORT_COMPLEXITY, SORT_SUMMARY, SORT_SYNTAX),
         Command::read::<SortRo>("sort_ro", at_least(2), key_specs::SORT_RO)
+            .read_budget()
             .category(Category::Set)
             .also(SORTED)
             .docs("7.0.0", SORT_COMPLEXITY, SORT_SUMMARY, SORT_RO_SYNTAX),

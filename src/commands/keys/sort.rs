@@ -213,9 +213,7 @@ impl SortRo {
         if self.is_alphabetic || matches!(self.by, By::Nothing) {
             return Ok((0.0, text));
         }
-        let number = text.map_or(Some(0.0), |text| number(&text));
-        let none = || refuse("ERR One or more scores can't be converted into double");
-        Ok((number.ok_or_else(none)?, Some(element.clone())))
+        Ok((number(view, &text.unwrap_or_default())?, Some(element.clone())))
     }
 }
 
@@ -242,8 +240,11 @@ fn spend_on_sort(view: &View<'_>, weighed: &[(Weight, Bytes)]) -> Result<()> {
 }
 
 /// A number as C reads it: there may be blanks before it, and nothing is zero.
-fn number(text: &[u8]) -> Option<f64> {
-    if text.is_empty() { Some(0.0) } else { number::parse_f64(text.trim_ascii_start()) }
+fn number(view: &View<'_>, text: &[u8]) -> Result<f64> {
+    let digits = if text.is_empty() { b"0" } else { text.trim_ascii_start() };
+    view.steps().spend(number::rounding_steps(digits))?;
+    let none = || refuse("ERR One or more scores can't be converted into double").into();
+    number::parse_f64(digits).ok_or_else(none)
 }
 
 /// The elements of a range, in the order of whatever has them.

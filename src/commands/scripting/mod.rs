@@ -36,7 +36,7 @@ const BY_NAME: &str = "function numkeys:integer [key [key ...]] [arg [arg ...]]"
 
 /// A row that runs a script or a function.
 const fn runs(name: &'static str, keys: Keys) -> Command {
-    Command::write::<Eval>(name, at_least(3), keys).no_script().stale().runs_script()
+    Command::write::<Eval>(name, at_least(3), keys).no_script().stale().read_budget().runs_script()
 }
 
 /// A row that changes which ones there are.

@@ -127,3 +127,24 @@ fn rows_have_the_price_that_the_entry_names_once_for_each_request() {
         assert_eq!(refused, [false, is_refused, false, is_refused]);
     }
 }
+
+#[test]
+fn numbers_that_are_slow_to_round_are_charged_for_it() {
+    let mut replica = Replica::new(0);
+    let numbers =
+        ["8.98846567431158e307", "8.988465674311580536567", "8.988465674311580536567e307"];
+    for (index, number) in (1..).zip(numbers) {
+        let many = |separator| [number; 100].join(separator);
+        let requests = [
+            format!("RPUSH {index} {}", many(" ")),
+            format!("SORT {index}"),
+            format!("ZADD z {} member", many(" member ")),
+            format!("JSON.SET doc $ [{}]", many(",")),
+        ];
+        for (at, request) in (0..).zip(requests) {
+            let entry = entry(4 * index + at, 1_000_000, vec![single(&request)]);
+            let is_refused = replies(&mut replica, entry)[0].is_error();
+            assert_eq!(is_refused, index == 3 && at > 0, "{request}");
+        }
+    }
+}

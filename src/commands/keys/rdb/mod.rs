@@ -127,8 +127,12 @@ fn read(input: &mut Input<'_>) -> Option<Value> {
         HASH_LISTPACK_EX => Value::Hash(field_deadlines::packed(input)?),
         SORTED_SET_1 => Value::SortedSet(members(input, text_score)?),
         SORTED_SET => Value::SortedSet(members(input, score)?),
-        SORTED_SET_ZIPLIST => Value::SortedSet(scored(input.packed(ziplist::elements)?)?),
-        SORTED_SET_LISTPACK => Value::SortedSet(scored(input.packed(listpack::elements)?)?),
+        SORTED_SET_ZIPLIST => {
+            Value::SortedSet(scored(input.packed(ziplist::elements)?, input.steps)?)
+        }
+        SORTED_SET_LISTPACK => {
+            Value::SortedSet(scored(input.packed(listpack::elements)?, input.steps)?)
+        }
         STREAM_1 => Value::Stream(stream::read(input, Version::Redis5)?),
         STREAM_2 => Value::Stream(stream::read(input, Version::Redis7)?),
         STREAM_3 => Value::Stream(stream::read(input, Version::Redis7_2)?),
@@ -157,26 +161,31 @@ fn fields(elements: Vec<Bytes>) -> Option<Vec<Field>> {
 
 fn members(
     input: &mut Input<'_>,
-    score: fn(&mut Bytes) -> Option<f64>,
+    score: fn(&mut Input<'_>) -> Option<f64>,
 ) -> Option<Vec<(Bytes, f64)>> {
-    input.each(|input| Some((input.string()?, score(&mut input.rest)?)))
+    input.each(|input| Some((input.string()?, score(input)?)))
 }
 
-fn scored(elements: Vec<Bytes>) -> Option<Vec<(Bytes, f64)>> {
+fn scored(elements: Vec<Bytes>, steps: &Steps) -> Option<Vec<(Bytes, f64)>> {
     let pairs = pairs(elements)?.into_iter();
-    pairs.map(|(member, score)| Some((member, number::parse_f64(&score)?))).collect()
+    pairs.map(|(member, score)| Some((member, parse_score(&score, steps)?))).collect()
 }
 
-fn score(rest: &mut Bytes) -> Option<f64> {
-    array(rest).map(f64::from_le_bytes)
+fn parse_score(text: &[u8], steps: &Steps) -> Option<f64> {
+    steps.spend(number::rounding_steps(text)).ok()?;
+    number::parse_f64(text)
 }
 
-fn text_score(rest: &mut Bytes) -> Option<f64> {
+fn score(input: &mut Input<'_>) -> Option<f64> {
+    array(&mut input.rest).map(f64::from_le_bytes)
+}
+
+fn text_score(Input { rest, steps }: &mut Input<'_>) -> Option<f64> {
     match byte(rest)? {
         0xff => Some(f64::NEG_INFINITY),
         0xfe => Some(f64::INFINITY),
         0xfd => None,
-        len => number::parse_f64(&take(rest, len.into())?),
+        len => parse_score(&take(rest, len.into())?, steps),
     }
 }
 

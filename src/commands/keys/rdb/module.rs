@@ -50,7 +50,7 @@ pub(super) fn read(input: &mut Input<'_>) -> Option<Value> {
         input.steps.spend(ELEMENT_STEPS).ok()?;
         let part = match input.length()? {
             UNSIGNED => Dumped::Unsigned(input.length()?),
-            DOUBLE => Dumped::Double(score(&mut input.rest)?),
+            DOUBLE => Dumped::Double(score(input)?),
             BUFFER => Dumped::Buffer(input.string()?),
             END => return Some(Value::Blob(of.kind, (of.restore)(&parts, input.steps)?)),
             _ => return None,
