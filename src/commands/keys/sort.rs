@@ -16,10 +16,8 @@ use crate::commands::{Args, Parse, Read, Result, Write};
 
 /// What it costs to compare two elements, in [`storage::Steps`].
 const COMPARED_STEPS: u64 = 20;
-/// And what an answer to GET costs, which takes memory even if nothing was looked up.
+/// And what a pattern costs for an element, which takes memory even if nothing was looked up.
 const FOUND_STEPS: u64 = 64;
-/// What a key costs that an element names, on a node that has none of them in memory.
-const NAMED_STEPS: u64 = 4000;
 /// So many elements have what they name fetched together.
 const FETCHED_TOGETHER: usize = 1000;
 
@@ -151,9 +149,8 @@ impl SortRo {
         }
         let mut found = Vec::new();
         for elements in elements.chunks(FETCHED_TOGETHER) {
-            read_ahead(view, elements, &self.get);
+            read_ahead(view, elements, &self.get)?;
             for element in elements {
-                view.steps().spend(FOUND_STEPS * self.get.len() as u64)?;
                 for pattern in &self.get {
                     found.push(pattern.value(view, element)?);
                 }
@@ -190,7 +187,7 @@ impl SortRo {
         let mut weighed = Vec::with_capacity(all.len());
         for elements in all.chunks(FETCHED_TOGETHER) {
             if let By::Keys(pattern) = &self.by {
-                read_ahead(view, elements, std::slice::from_ref(pattern));
+                read_ahead(view, elements, std::slice::from_ref(pattern))?;
             }
             for element in elements {
                 weighed.push((self.weight(view, element)?, element.clone()));
@@ -217,8 +214,12 @@ impl SortRo {
     }
 }
 
-/// Fetches what patterns say of some elements.
-fn read_ahead(view: &View<'_>, elements: &[Bytes], patterns: &[Pattern]) {
+/// Charges the names that patterns make of some elements, and fetches what they name.
+fn read_ahead(view: &View<'_>, elements: &[Bytes], patterns: &[Pattern]) -> Result<()> {
+    for element in elements {
+        let steps = |pattern: &Pattern| FOUND_STEPS + pattern.name_bytes(element) as u64;
+        view.steps().spend(patterns.iter().map(steps).sum())?;
+    }
     let lookups = elements.iter().flat_map(|element| {
         let named = patterns.iter().filter_map(|pattern| pattern.key(element));
         named.map(|(key, field)| Lookup {
@@ -229,6 +230,7 @@ fn read_ahead(view: &View<'_>, elements: &[Bytes], patterns: &[Pattern]) {
         })
     });
     view.read_ahead(elements.len() * patterns.len(), lookups);
+    Ok(())
 }
 
 /// Each is compared as often as their number can be halved.
@@ -286,13 +288,17 @@ impl Pattern {
         Some(([&before[..], element, after].concat(), field.as_ref()))
     }
 
+    /// How long those are together.
+    fn name_bytes(&self, element: &[u8]) -> usize {
+        let Self::Key { before, after, field } = self else { return 0 };
+        before.len() + element.len() + after.len() + field.as_ref().map_or(0, Bytes::len)
+    }
+
     /// What is found for an element. A key of another type is as good as none.
     fn value(&self, view: &View<'_>, element: &Bytes) -> Result<Option<Bytes>> {
         let Some((key, field)) = self.key(element) else {
             return Ok(matches!(self, Self::Element).then(|| element.clone()));
         };
-        view.steps().spend_by_rule(NAMED_STEPS)?;
-        view.steps().spend((key.len() + field.map_or(0, Bytes::len)) as u64)?;
         let found = match field {
             None => view.string(&key),
             Some(field) => view.hash(&key).and_then(|hash| hash.get(field)),

@@ -106,19 +106,12 @@ fn where_others_wait_long_work_is_not_begun_twice_by_halves() {
 }
 
 #[test]
-fn keys_that_sort_looks_up_are_charged_as_if_they_lay_in_files() {
-    let push = single(&format!("RPUSH list{}", " 1".repeat(1000)));
-    let items = vec![push, single("SORT list STORE to"), single("SORT list BY w* STORE to")];
-    let replies = replies(&mut Replica::new(0), entry(1, 3_000_000, items));
-    assert_eq!(replies.iter().map(Reply::is_error).collect::<Vec<_>>(), [false, false, true]);
-}
-
-#[test]
 fn rows_have_the_price_that_the_entry_names_once_for_each_request() {
     let different: String = (0..1000).map(|key| format!(" {key}")).collect();
+    let push = single(&format!("RPUSH list{different}"));
     let [many, one] = [different, " 0".repeat(1000)].map(|keys| single(&format!("DEL{keys}")));
     for (row_steps, is_refused) in [(0, false), (20_000, true)] {
-        let items = vec![single("SET k v"), many.clone(), one.clone(), many.clone()];
+        let items = vec![push.clone(), many.clone(), one.clone(), single("SORT list BY *")];
         let batches = vec![Batch { origin: None, items }];
         let entry = Entry { batches, steps_max: 10_000_000, row_steps, ..Entry::default() };
         let entry = Committed { index: 1, term: 1, command: Some(entry.encode_to_vec().into()) };
