@@ -14,13 +14,24 @@ pub struct Args<'a> {
     command: &'static Command,
     request: &'a [Bytes],
     rest: &'a [Bytes],
+    is_from_script: bool,
 }
 
 impl<'a> Args<'a> {
     /// The arguments of `request`, which is a call of `command`.
     pub fn new(command: &'static Command, request: &'a [Bytes]) -> Self {
         let rest = request.get(command.words()..).unwrap_or_default();
-        Self { command, request, rest }
+        Self { command, request, rest, is_from_script: false }
+    }
+
+    /// The same for a call that a script makes.
+    pub fn from_script(command: &'static Command, request: &'a [Bytes]) -> Self {
+        Self { is_from_script: true, ..Self::new(command, request) }
+    }
+
+    /// Whether a script makes the call.
+    pub fn is_from_script(&self) -> bool {
+        self.is_from_script
     }
 
     /// The command these arguments were given to.

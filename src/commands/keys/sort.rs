@@ -27,6 +27,8 @@ pub(super) struct SortRo {
     by: By,
     is_alphabetic: bool,
     is_descending: bool,
+    /// Whether a set is sorted even by nothing. Redis does so for what is stored, or seen by a script.
+    orders_sets: bool,
     offset: i64,
     /// Below zero, all that follow.
     count: i64,
@@ -62,7 +64,7 @@ type Weight = (f64, Option<Bytes>);
 
 impl Parse for SortRo {
     fn parse(args: &mut Args<'_>) -> Result<Self, ReplyError> {
-        let mut sorted = Self::of(args.bytes()?);
+        let mut sorted = Self::of(args)?;
         while !args.is_empty() {
             sorted.option(args)?;
         }
@@ -72,10 +74,11 @@ impl Parse for SortRo {
 
 impl Parse for Sort {
     fn parse(args: &mut Args<'_>) -> Result<Self, ReplyError> {
-        let mut sort = Self { sorted: SortRo::of(args.bytes()?), to: None };
+        let mut sort = Self { sorted: SortRo::of(args)?, to: None };
         while !args.is_empty() {
             if args.keyword_with_value("STORE") {
                 sort.to = Some(args.bytes()?);
+                sort.sorted.orders_sets = true;
             } else {
                 sort.sorted.option(args)?;
             }
@@ -85,10 +88,11 @@ impl Parse for Sort {
 }
 
 impl SortRo {
-    fn of(key: Bytes) -> Self {
+    fn of(args: &mut Args<'_>) -> Result<Self, ReplyError> {
+        let (key, orders_sets) = (args.bytes()?, args.is_from_script());
         let (is_alphabetic, is_descending) = (false, false);
         let (by, get) = (By::Themselves, Vec::new());
-        Self { key, by, is_alphabetic, is_descending, offset: 0, count: -1, get }
+        Ok(Self { key, by, is_alphabetic, is_descending, orders_sets, offset: 0, count: -1, get })
     }
 
     fn option(&mut self, args: &mut Args<'_>) -> Result<(), ReplyError> {
@@ -121,7 +125,7 @@ impl By {
 
 impl Read for SortRo {
     fn read(&self, view: &View<'_>) -> Result<Reply> {
-        let found = self.found(view, false)?;
+        let found = self.found(view)?;
         Ok(Reply::Array(found.into_iter().map(Reply::bulk_or_null).collect()))
     }
 }
@@ -129,7 +133,7 @@ impl Read for SortRo {
 impl Write for Sort {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
         let Some(to) = &self.to else { return self.sorted.read(&txn.view()) };
-        let found = self.sorted.found(&txn.view(), true)?;
+        let found = self.sorted.found(&txn.view())?;
         // In a list, nothing is an empty element.
         let found: Vec<_> = found.into_iter().map(Option::unwrap_or_default).collect();
         txn.delete(to)?;
@@ -142,8 +146,8 @@ impl Write for Sort {
 
 impl SortRo {
     /// The elements, or what is to be returned of them.
-    fn found(&self, view: &View<'_>, is_stored: bool) -> Result<Vec<Option<Bytes>>> {
-        let elements = self.elements(view, is_stored)?;
+    fn found(&self, view: &View<'_>) -> Result<Vec<Option<Bytes>>> {
+        let elements = self.elements(view)?;
         if self.get.is_empty() {
             return Ok(elements.into_iter().map(Some).collect());
         }
@@ -159,12 +163,11 @@ impl SortRo {
         Ok(found)
     }
 
-    fn elements(&self, view: &View<'_>, is_stored: bool) -> Result<Vec<Bytes>> {
+    fn elements(&self, view: &View<'_>) -> Result<Vec<Bytes>> {
         let Some(header) = view.header(&self.key)? else { return Ok(Vec::new()) };
         let (kind, len) = (header.kind, header.size);
         let range = self.range(len);
-        // Where the order of a set stays to be seen, Redis makes one.
-        let sorts = !matches!(self.by, By::Nothing) || (is_stored && kind == Kind::Set);
+        let sorts = !matches!(self.by, By::Nothing) || (self.orders_sets && kind == Kind::Set);
         if sorts {
             return self.sort(view, elements(view, &self.key, kind, 0..len)?, range);
         }

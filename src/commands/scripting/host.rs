@@ -117,7 +117,7 @@ impl<'a, 's> ScriptHost<'a, 's> {
             Data::Log(txn) => txn.note_call(command.id, self.db, request),
             Data::Committed { view, .. } => view.note_call(command.id, self.db, request),
         }
-        let args = &mut Args::new(command, request);
+        let args = &mut Args::from_script(command, request);
         match command.handler {
             Handler::Admin(verb) => self.answer_for_node(verb.parse(args)?),
             Handler::Session(verb) => {
@@ -131,7 +131,7 @@ impl<'a, 's> ScriptHost<'a, 's> {
             Handler::Local(_) if command.group == Group::Server || command.verb() == "help" => {
                 Err(not_allowed().into())
             }
-            _ => self.on_data(command, request),
+            _ => self.on_data(args),
         }
     }
 
@@ -154,15 +154,15 @@ impl<'a, 's> ScriptHost<'a, 's> {
         Err(Abort::Host)
     }
 
-    fn on_data(&mut self, command: &'static Command, request: &[Bytes]) -> Result<Reply> {
+    fn on_data(&mut self, args: &mut Args<'_>) -> Result<Reply> {
         match self.data {
             Data::Log(ref mut txn) => {
                 txn.select(self.db);
-                commands::attempt(txn, |txn| commands::run(txn, request))
+                commands::attempt(txn, |txn| commands::run_args(txn, args))
             }
             Data::Committed { view, .. } => {
                 let seed = self.seed();
-                view.in_database(self.db, || command.answer(view, request, seed))
+                view.in_database(self.db, || commands::read_args(view, args, seed))
             }
         }
     }
