@@ -12,6 +12,7 @@ use super::{Args, Arity, Result};
 
 const CHANGES: &[&str] = &["nondeterministic_output"];
 const N_NODES: &str = "O(N) where N is the number of nodes";
+const NO_RESET: &str = "ERR a member cannot forget its cluster; see `talus cluster remove`";
 /// As many as Redis Cluster has.
 const SLOTS: u16 = 16_384;
 
@@ -65,6 +66,15 @@ static CLUSTER: &[Command] = &Command::family(
             "Lists the replicas of a node.",
             "node-id",
         ),
+        ask("cluster|reset", Arity::AtLeast(2), |_| Err(refuse(NO_RESET)))
+            .for_admins()
+            .no_script()
+            .docs(
+                "3.0.0",
+                "O(1)",
+                "Is refused: a node leaves its cluster by being removed.",
+                "[HARD | SOFT]",
+            ),
         ask("cluster|shards", exactly(2), |_| Ok(AdminVerb::Cluster(ClusterVerb::Shards)))
             .tips(CHANGES)
             .docs("7.0.0", N_NODES, "Lists the shards, their slots and their nodes.", ""),
