@@ -21,11 +21,15 @@ const EXPANSION_MAX: usize = 16;
 #[derive(Clone)]
 pub struct Code(pub(crate) Rc<Prototype>);
 
-/// What compiling may cost. The compiler cannot be interrupted, and for some sources, such as `a or a or …`, its
-/// time grows with the square of their length.
+/// What compiling may cost. The compiler cannot be interrupted, and its time may grow with a square: of the length,
+/// where constants collide in its tables, and of the jumps that have one target, as in `a or a or …`.
 pub fn compile_steps(source: &[u8]) -> u64 {
+    // No budget pays for the length of a longer one.
+    let head = &source[..source.len().min(12 << 20)];
+    let count = |word| memchr::memmem::find_iter(head, word).count() as u64;
+    let jumps: u64 = ["and", "or", "else", "break"].into_iter().map(count).sum();
     let bytes = source.len() as u64;
-    50_000 + 50 * bytes + bytes.saturating_mul(bytes) / 128
+    50_000 + 100 * bytes + bytes.saturating_mul(bytes) / 128 + 2 * jumps * jumps
 }
 
 impl Code {

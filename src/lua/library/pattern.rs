@@ -84,7 +84,7 @@ impl<'m, 'a> Matcher<'m, 'a> {
 
     fn items(&mut self, mut pattern: &[u8], mut at: usize) -> End {
         loop {
-            self.vm.spend(12)?;
+            self.vm.spend(20)?;
             let (end, rest) = match pattern {
                 [] => return Ok(Some(at)),
                 [b'$'] => return Ok((at == self.text.len()).then_some(at)),

@@ -19,9 +19,9 @@ const FRAMES_MAX: usize = 20_000;
 const DEPTH_MAX: usize = 200;
 /// What a frame takes beside its registers.
 const FRAME_BYTES: usize = 96;
-const CALL_STEPS: usize = 50;
+const CALL_STEPS: usize = 180;
 /// Passing an argument or a result.
-pub(super) const VALUE_STEPS: usize = 8;
+pub(super) const VALUE_STEPS: usize = 16;
 
 #[derive(Default)]
 pub struct Thread {

@@ -10,7 +10,7 @@ use super::{Error, Result, Vm, fail};
 use crate::code::{FIRST_CONSTANT, Instruction, op};
 use crate::value::{Closure, Value, Values};
 
-const INSTRUCTION_STEPS: usize = 10;
+const INSTRUCTION_STEPS: usize = 16;
 /// A constructor sets so many elements with one instruction.
 const LIST_CHUNK: usize = 50;
 

@@ -172,8 +172,9 @@ impl Vm<'_> {
     }
 }
 
+/// Numbers are mostly places of the array; all else is hashed.
 fn lookup_steps(key: &Value) -> usize {
-    20 + key.bytes() / 2
+    if matches!(key, Value::Number(_)) { 35 } else { 80 + key.bytes() / 2 }
 }
 
 /// A string that is being put together; all of its bytes are paid for.
