@@ -8,6 +8,7 @@ use std::rc::Rc;
 
 use bytes::Buf;
 
+use crate::folding;
 use crate::value::Value;
 
 /// The first byte of bytecode, by which Lua tells it from source.
@@ -45,7 +46,8 @@ impl Code {
         let compiler = compiler.expect("a state without libraries needs nothing but memory");
         // The collector may free what the parser still uses (CVE-2025-49844).
         compiler.gc_stop();
-        let dump = match compiler.load(source).set_name(format!("={name}")).into_function() {
+        let chunk = compiler.load(folding::add_guards(source)).set_name(format!("={name}"));
+        let dump = match chunk.into_function() {
             Ok(function) => function.dump(false),
             Err(mlua::Error::SyntaxError { message, .. }) => return Err(message),
             Err(other) => return Err(other.to_string()),
@@ -90,7 +92,7 @@ impl<'a> Reader<'a> {
             has_varargs: varargs != 0,
             needs_arg: varargs & 4 != 0,
             registers: registers.into(),
-            instructions: self.list(|it| Instruction(it.rest.get_u32_ne())),
+            instructions: folding::remove_guards(self.list(|it| Instruction(it.rest.get_u32_ne()))),
             constants: self.list(Self::constant),
             functions: self.list(Self::prototype),
             lines: self.list(Self::count),
@@ -182,6 +184,10 @@ impl Instruction {
         self.0 & 0x3f
     }
 
+    pub fn set_op(&mut self, op: u32) {
+        self.0 = self.0 & !0x3f | op;
+    }
+
     pub fn a(self) -> usize {
         (self.0 >> 6 & 0xff) as usize
     }
@@ -218,7 +224,8 @@ impl Prototype {
         };
         local(register).or_else(|| {
             let is_test = |op| matches!(op, op::JUMP..=op::LESS_OR_EQUAL | op::SET_TABLE);
-            let mut before = self.instructions[..pc].iter().rev();
+            let has_effect = |it: &&Instruction| it.op() != op::MOVE || it.a() != it.b();
+            let mut before = self.instructions[..pc].iter().rev().filter(has_effect);
             let last = before.find(|it| it.a() == register && !is_test(it.op()))?;
             let key = last.c().checked_sub(FIRST_CONSTANT);
             match last.op() {

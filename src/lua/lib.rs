@@ -12,6 +12,7 @@
 //! * Every recursion in Rust has a limit, and dropping a value is none.
 
 mod code;
+mod folding;
 mod library;
 mod number;
 mod redis;

@@ -64,3 +64,9 @@ table.concat({1, {}})
 local t = {} for i = 1, 50 do t[i] = i * 37 % 101 end table.sort(t) local s = table.concat(t, ' ') table.sort(t, function(a, b) return a > b end) return s, t[1]
 return table.foreach({a = 1}, function(k) return k end), table.foreachi({5}, function(_, v) return v end)
 return math.floor(-1.5), math.ceil(1.2), math.max(1, 3, 2), math.min(2, 1), math.fmod(-7, 3), math.sqrt(2), math.sin(1), math.log10(1000), math.ldexp(1, 4), math.huge, math.modf(-1.5)
+local a, t = 3, {1, 2} return -2 ^ 2, 2 ^ -a ^ 2, 2 ^ 3 * 2, 17 % 2 ^ a * 2, #t ^ #t % -a, 7 % (nil or a), 2 ^ '3' .. 1
+return '^\'%', "\\" .. 2 ^ 2 .. "'^", [[^]], [==[]]%]=]]==], 5 --[[ ' ]] % --[=[ ]] " ]=] 3 -- [[ ^ '
+return loadstring('return 2 -- "\r ^ 3 --[ "\n % 5')(), loadstring('return 2 ^ )', '=s')
+local t = {} return 2 ^ t.x
+local a return 2 % a
+return loadstring('return {' .. ('#"ab",'):rep(26500) .. '}')()[26450]

@@ -47,6 +47,13 @@ fn the_language_is_that_of_the_reference_implementation() {
     assert!(differences.is_empty(), "{differences}");
 }
 
+/// The `pow` of glibc has another last bit for some of these.
+#[test]
+fn a_power_of_literals_is_that_of_variables() {
+    let check = |it| format!("assert({it}.1 ^ 1.7 == math.pow({it}.1, 1.7))");
+    assert_eq!(run(&(1..500).map(check).collect::<String>()), Ok(Reply::Null));
+}
+
 /// As in Redis 7.0. Clients pack optional arguments so, and scripts `unpack` them.
 #[test]
 fn a_nil_does_not_end_a_messagepack_array() {
