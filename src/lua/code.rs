@@ -1,6 +1,6 @@
 //! Source to bytecode, by the compiler of Lua 5.1 itself: so are syntax and its errors.
 //!
-//! Only what that compiler has just made is read here, never bytecode from a client. The format is described in
+//! Only what that compiler has made is read here, never bytecode from a client. The format is described in
 //! Kein-Hong Man, "A No-Frills Introduction to Lua 5.1 VM Instructions".
 
 use std::ops::Range;
@@ -14,9 +14,14 @@ use crate::value::Value;
 /// The first byte of bytecode, by which Lua tells it from source.
 const ESCAPE: u8 = 0x1b;
 const HEADER_BYTES: usize = 12;
-/// Code is charged and cached by the length of its source, so it may be only so many times as long. Functions inside
+/// Code is charged by the length of its source, so it may be only so many times as long. Functions inside
 /// each other repeat the names of their upvalues, up to 200 times.
 const EXPANSION_MAX: usize = 16;
+
+const _: () = assert!(
+    cfg!(all(target_endian = "little", target_pointer_width = "64")),
+    "bytecode is replicated, and has numbers as the processor does"
+);
 
 /// A compiled script or library.
 #[derive(Clone)]
@@ -33,29 +38,38 @@ pub fn compile_steps(source: &[u8]) -> u64 {
     50_000 + 100 * bytes + bytes.saturating_mul(bytes) / 128 + 2 * jumps * jumps
 }
 
+/// The bytecode of a source that errors call `name`. It is the same on every replica.
+///
+/// # Errors
+/// The compiler's message.
+pub fn compile(name: &str, source: &[u8]) -> Result<Vec<u8>, String> {
+    if source.first() == Some(&ESCAPE) {
+        return Err(format!("{name}:1: unexpected symbol near 'char(27)'"));
+    }
+    let compiler = mlua::Lua::new_with(mlua::StdLib::NONE, mlua::LuaOptions::new());
+    let compiler = compiler.expect("a state without libraries needs nothing but memory");
+    // The collector may free what the parser still uses (CVE-2025-49844).
+    compiler.gc_stop();
+    let chunk = compiler.load(folding::add_guards(source)).set_name(format!("={name}"));
+    let dump = match chunk.into_function() {
+        Ok(function) => function.dump(false),
+        Err(mlua::Error::SyntaxError { message, .. }) => return Err(message),
+        Err(other) => return Err(other.to_string()),
+    };
+    if dump.len() > 1024 + EXPANSION_MAX * source.len() {
+        return Err(format!("{name}:1: chunk is too complex for its length"));
+    }
+    Ok(dump)
+}
+
 impl Code {
-    /// Compiles a source that errors call `name`.
-    ///
-    /// # Errors
-    /// The compiler's message.
-    pub fn compile(name: &str, source: &[u8]) -> Result<Self, String> {
-        if source.first() == Some(&ESCAPE) {
-            return Err(format!("{name}:1: unexpected symbol near 'char(27)'"));
-        }
-        let compiler = mlua::Lua::new_with(mlua::StdLib::NONE, mlua::LuaOptions::new());
-        let compiler = compiler.expect("a state without libraries needs nothing but memory");
-        // The collector may free what the parser still uses (CVE-2025-49844).
-        compiler.gc_stop();
-        let chunk = compiler.load(folding::add_guards(source)).set_name(format!("={name}"));
-        let dump = match chunk.into_function() {
-            Ok(function) => function.dump(false),
-            Err(mlua::Error::SyntaxError { message, .. }) => return Err(message),
-            Err(other) => return Err(other.to_string()),
-        };
-        if dump.len() > 1024 + EXPANSION_MAX * source.len() {
-            return Err(format!("{name}:1: chunk is too complex for its length"));
-        }
-        Ok(Self(Reader { rest: &dump[HEADER_BYTES..], source: name.into() }.prototype()))
+    /// Reads what [`compile`] has made, in a few nanoseconds a byte.
+    pub fn load(bytecode: &[u8]) -> Self {
+        Self(Reader { rest: &bytecode[HEADER_BYTES..], source: Rc::default() }.prototype())
+    }
+
+    pub(crate) fn compile(name: &str, source: &[u8]) -> Result<Self, String> {
+        compile(name, source).map(|bytecode| Self::load(&bytecode))
     }
 }
 
@@ -84,7 +98,11 @@ struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     fn prototype(&mut self) -> Rc<Prototype> {
-        let (_source, _first_line, _last_line) = (self.string(), self.count(), self.count());
+        // Only the outermost function names its source.
+        if let Some(name) = self.name().strip_prefix('=') {
+            self.source = name.into();
+        }
+        let (_first_line, _last_line) = (self.count(), self.count());
         let [_upvalues, parameters, varargs, registers] = self.rest.get_u32().to_be_bytes();
         Rc::new(Prototype {
             source: Rc::clone(&self.source),

@@ -25,7 +25,7 @@ mod vm;
 use bytes::Bytes;
 use resp::Reply;
 
-pub use code::{Code, compile_steps};
+pub use code::{Code, compile, compile_steps};
 pub use redis::{Call, Flags, Registered, call_function, eval, register, sha1_hex};
 pub use vm::MEMORY_BYTES_MAX;
 

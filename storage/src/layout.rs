@@ -10,7 +10,7 @@ use crate::error::{Result, damaged};
 use crate::slot::slot_of;
 
 /// Version of everything this crate writes to disk.
-pub(crate) const FORMAT: u32 = 4;
+pub(crate) const FORMAT: u32 = 5;
 
 /// Bytes of a string kept in one row of `chunks`.
 pub(crate) const CHUNK_BYTES: usize = 8192;

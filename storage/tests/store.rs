@@ -559,7 +559,7 @@ fn another_format_is_refused() {
     options.create_if_missing(true);
     options.create_missing_column_families(true);
     // Another format may have other column families, too.
-    for (found, families) in [(5_u32, vec!["system"]), (1, vec!["system", "sub"])] {
+    for (found, families) in [(6_u32, vec!["system"]), (1, vec!["system", "sub"])] {
         let dir = tempfile::tempdir().expect("a directory");
         {
             let db = rocksdb::DB::open_cf(&options, dir.path(), families).expect("opens");
@@ -567,7 +567,7 @@ fn another_format_is_refused() {
             db.put_cf(system, b"f", found.to_be_bytes()).expect("puts");
         }
         let error = Store::open(dir.path(), &Options::default(), &Shared::new(1 << 20)).err();
-        assert_eq!(error, Some(Error::Format { found, known: 4 }));
+        assert_eq!(error, Some(Error::Format { found, known: 5 }));
         assert!(Store::applied_in(dir.path()).is_err_and(|error| error.is_fault()));
     }
 }

@@ -1,63 +1,66 @@
-//! Compiled code, kept by each thread that runs it.
+//! Bytecode. A source is compiled once, when it enters the state, and that is charged.
 //!
-//! Compiling is charged when a source enters the state. Whether a thread must compile it again differs between
-//! replicas, so that is charged to no budget.
+//! Each thread keeps the bytecode that it has loaded. Whether it must load some again differs between replicas, so
+//! that is charged to no budget; all that the state can have takes a fraction of a second.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use lua::Code;
 use storage::Steps;
 
+use super::scripts::Script;
 use super::source::{Digest, body};
-use super::{libraries, scripts};
+use super::{libraries, rows, scripts};
 use crate::commands::Result;
 use crate::commands::errors::refuse;
 
-/// Of sources: all that the state can have, and half as much again. So much must be compiled, and paid for, before
-/// a thread has to compile the same source again for nothing.
+/// All that the state can have, and half as much again. So much must be compiled, and paid for, before a thread has
+/// to load the same bytecode again for nothing.
 const BYTES_MAX: usize = (scripts::BYTES_MAX + libraries::BYTES_MAX) * 3 / 2;
-/// At most what a source of 32 KiB takes to compile; usually that is less than a millisecond.
-const ORDINARY_STEPS: u64 = 10_000_000;
+/// A thread that must not take long loads so many bytes all the same, or it could never run ordinary scripts.
+const ORDINARY_BYTES: usize = 128 << 10;
+const BYTE_STEPS: usize = 4;
 
-/// What a source is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+/// What a source is. None is both: only a library has a name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
+    /// Of EVAL and SCRIPT.
     Script,
+    /// Of FCALL and FUNCTION.
     Library,
 }
 
 #[derive(Default)]
 struct Cache {
-    codes: BTreeMap<(Kind, Digest), Code>,
+    codes: BTreeMap<Digest, Code>,
     bytes: usize,
 }
 
 thread_local!(static CACHE: RefCell<Cache> = RefCell::default());
 
-/// The code of a source, or its syntax error.
-pub fn code(kind: Kind, digest: Digest, source: &[u8], steps: &Steps) -> Result<Code> {
+/// The code of a script, ready to run on this thread.
+pub fn load(Script { digest, bytecode, .. }: &Script, steps: &Steps) -> Result<Code> {
     CACHE.with_borrow_mut(|cache| {
-        if let Some(code) = cache.codes.get(&(kind, digest)) {
+        if let Some(code) = cache.codes.get(digest) {
             return Ok(code.clone());
         }
-        // A thread that must not take long has to compile ordinary scripts all the same, or it could never run them.
-        steps.spend_here(lua::compile_steps(source).saturating_sub(ORDINARY_STEPS))?;
-        let code = compile(kind, source)?;
+        steps.spend_here((bytecode.len().saturating_sub(ORDINARY_BYTES) * BYTE_STEPS) as u64)?;
         if cache.bytes > BYTES_MAX {
             *cache = Cache::default();
         }
-        cache.bytes += super::rows::weight(source);
-        cache.codes.insert((kind, digest), code.clone());
-        Ok(code)
+        cache.bytes += rows::weight(bytecode);
+        Ok(cache.codes.entry(*digest).or_insert(Code::load(bytecode)).clone())
     })
 }
 
-fn compile(kind: Kind, source: &[u8]) -> Result<Code> {
+/// The bytecode of a source whose [`lua::compile_steps`] were charged, or its syntax error.
+pub fn compile(kind: Kind, source: &[u8]) -> Result<Bytes> {
     let (name, what) = match kind {
         Kind::Script => ("user_script", "script (new function)"),
         Kind::Library => ("user_function", "function"),
     };
-    let code = Code::compile(name, body(source));
-    Ok(code.map_err(|why| refuse(format!("ERR Error compiling {what}: {why}")))?)
+    let bytecode = lua::compile(name, body(source));
+    Ok(bytecode.map_err(|why| refuse(format!("ERR Error compiling {what}: {why}")))?.into())
 }

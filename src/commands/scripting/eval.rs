@@ -97,7 +97,7 @@ impl Eval {
             );
         }
         let kind = if by == By::Name { Kind::Library } else { Kind::Script };
-        let code = compiled::code(kind, script.digest, &script.source, data.steps())?;
+        let code = compiled::load(script, data.steps())?;
         let (keys, args) = self.words.split_at(self.keys);
         ScriptHost::run(data, access.may_write() && !is_read_only, |host| match kind {
             Kind::Script => lua::eval(host, &code, lua::Call { name: &script.digest, keys, args }),

@@ -5,7 +5,7 @@ use resp::{Reply, ReplyError};
 use storage::{Txn, View};
 
 use super::Usage;
-use super::libraries::{self, Function, Library};
+use super::libraries::{self, Function, Library, NewLibrary};
 use crate::commands::errors::refuse;
 use crate::commands::keys::{dump_libraries, restore_libraries};
 use crate::commands::{Args, Parse, Read, Result, Write};
@@ -35,12 +35,12 @@ impl Parse for Load {
 
 impl Write for Load {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
-        let library = Library::of(&self.source, txn.steps())?;
-        let name = library.name.clone();
+        let new = NewLibrary::of(&self.source, txn.steps())?;
+        let name = new.library.name.clone();
         if self.replaces {
             libraries::delete(txn, |other| other == name)?;
         }
-        library.add(txn, &self.source, |name| format!("ERR Library '{name}' already exists"))?;
+        new.add(txn, |name| format!("ERR Library '{name}' already exists"))?;
         Ok(Reply::bulk(name))
     }
 }
@@ -205,15 +205,15 @@ impl Write for Restore {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
         txn.steps().spend(4 * self.payload.len() as u64)?;
         let sources = restore_libraries(&self.payload, txn.steps())?;
-        let restored = sources.iter().map(|source| Library::of(source, txn.steps()));
+        let restored = sources.iter().map(|source| NewLibrary::of(source, txn.steps()));
         let restored = restored.collect::<Result<Vec<_>>>()?;
         libraries::delete(txn, |name| match self.policy {
             Policy::Flush => true,
             Policy::Append => false,
-            Policy::Replace => restored.iter().any(|library| library.name == name),
+            Policy::Replace => restored.iter().any(|new| new.library.name == name),
         })?;
-        for (library, source) in restored.into_iter().zip(&sources) {
-            library.add(txn, source, |name| format!("ERR Library {name} already exists"))?;
+        for new in restored {
+            new.add(txn, |name| format!("ERR Library {name} already exists"))?;
         }
         Ok(Reply::OK)
     }

@@ -1,5 +1,5 @@
-//! The libraries of functions: a list of all, a row `library/<digest>` with the source of each, and a row
-//! `function/<name in lower case>` for FCALL to find it by.
+//! The libraries of functions: a list of all, rows `library/<digest>` and `bytecode/<digest>` with the source of each and
+//! what that compiles to, and a row `function/<name in lower case>` for FCALL to find it by.
 
 use bincode::{Decode, Encode};
 use bytes::Bytes;
@@ -36,6 +36,17 @@ pub struct Function {
     pub flags: u8,
 }
 
+/// A library that is not kept yet.
+pub struct NewLibrary {
+    pub library: Library,
+    source: Bytes,
+    bytecode: Bytes,
+}
+
+fn bytecode_row(digest: &Digest) -> Vec<u8> {
+    [b"bytecode/", &digest[..]].concat()
+}
+
 fn source_row(digest: &Digest) -> Vec<u8> {
     [b"library/", &digest[..]].concat()
 }
@@ -53,9 +64,12 @@ pub fn weight(libraries: &[Library]) -> usize {
 }
 
 pub fn source(view: &View<'_>, digest: &Digest) -> Result<Bytes> {
-    let row = source_row(digest);
-    let ((), source) = rows::get(view, &row)?.ok_or_else(|| rows::damaged(&row))?;
-    Ok(source)
+    content(view, &source_row(digest))
+}
+
+fn content(view: &View<'_>, row: &[u8]) -> Result<Bytes> {
+    let ((), content) = rows::get(view, row)?.ok_or_else(|| rows::damaged(row))?;
+    Ok(content)
 }
 
 /// The library that has a function, with the access of that function.
@@ -64,7 +78,7 @@ pub fn find(view: &View<'_>, function: &[u8]) -> Result<Option<Script>> {
     let Some(((digest, access), _)) = rows::get(view, &function_row(function))? else {
         return Ok(None);
     };
-    Ok(Some(Script { digest, access, source: source(view, &digest)? }))
+    Ok(Some(Script { digest, access, bytecode: content(view, &bytecode_row(&digest))? }))
 }
 
 /// Deletes the libraries of some names. Whether there were any.
@@ -73,45 +87,51 @@ pub fn delete(txn: &mut Txn<'_>, is_meant: impl Fn(&str) -> bool) -> Result<bool
     let (gone, left): (Vec<_>, Vec<_>) = all.into_iter().partition(|it| is_meant(&it.name));
     for library in &gone {
         rows::delete(txn, &source_row(&library.digest))?;
+        rows::delete(txn, &bytecode_row(&library.digest))?;
         library.functions.iter().try_for_each(|it| rows::delete(txn, &function_row(&it.name)))?;
     }
     rows::put_list(txn, LIBRARIES, &left).map(|()| !gone.is_empty())
 }
 
-impl Library {
+impl NewLibrary {
     /// Compiles a source, and lets it register its functions.
-    pub fn of(source: &[u8], steps: &Steps) -> Result<Self> {
+    pub fn of(source: &Bytes, steps: &Steps) -> Result<Self> {
         steps.spend(lua::compile_steps(source))?;
         let (name, digest) = (library_name(source)?, scripts::digest(source, steps)?);
-        let functions = register(&compiled::code(Kind::Library, digest, source, steps)?, steps)?;
+        let bytecode = compiled::compile(Kind::Library, source)?;
+        let functions = register(&lua::Code::load(&bytecode), steps)?;
         let weight_of =
             |it: &Function| rows::weight(&it.name) + it.description.as_ref().map_or(0, Vec::len);
-        let weight = rows::weight(source) + functions.iter().map(weight_of).sum::<usize>();
-        Ok(Self { name, digest, functions, weight })
+        let weight =
+            rows::weight(source) + bytecode.len() + functions.iter().map(weight_of).sum::<usize>();
+        let library = Library { name, digest, functions, weight };
+        Ok(Self { library, source: source.clone(), bytecode })
     }
 
     /// Keeps it. `taken` says that there is one of its name.
-    pub fn add(self, txn: &mut Txn<'_>, source: &[u8], taken: fn(&str) -> String) -> Result<()> {
+    pub fn add(self, txn: &mut Txn<'_>, taken: fn(&str) -> String) -> Result<()> {
+        let Self { library, source, bytecode } = self;
         let mut all = all(&txn.view())?;
-        if all.iter().any(|other| other.name == self.name) {
-            return Err(refuse(taken(&self.name)).into());
+        if all.iter().any(|other| other.name == library.name) {
+            return Err(refuse(taken(&library.name)).into());
         }
-        if weight(&all) + self.weight > BYTES_MAX {
+        if weight(&all) + library.weight > BYTES_MAX {
             return Err(refuse(format!(
                 "OOM libraries may take {BYTES_MAX} bytes; see FUNCTION DELETE"
             ))
             .into());
         }
-        for Function { name, flags, .. } in &self.functions {
+        for Function { name, flags, .. } in &library.functions {
             if txn.get_system(&function_row(name))?.is_some() {
                 return Err(
                     refuse(format!("ERR Function {} already exists", name.escape_ascii())).into()
                 );
             }
-            rows::put(txn, &function_row(name), (self.digest, Access::Declared(*flags)), b"")?;
+            rows::put(txn, &function_row(name), (library.digest, Access::Declared(*flags)), b"")?;
         }
-        rows::put(txn, &source_row(&self.digest), (), source)?;
-        all.push(self);
+        rows::put(txn, &source_row(&library.digest), (), &source)?;
+        rows::put(txn, &bytecode_row(&library.digest), (), &bytecode)?;
+        all.push(library);
         rows::put_list(txn, LIBRARIES, &all)
     }
 }

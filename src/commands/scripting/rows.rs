@@ -1,4 +1,4 @@
-//! Records in rows of the keyspace's own: a record in bincode's standard form, then perhaps a source.
+//! Records in rows of the keyspace's own: a record in bincode's standard form, then perhaps a source or bytecode.
 
 use bincode::config::standard;
 use bincode::{Decode, Encode};
@@ -10,7 +10,7 @@ use crate::commands::Result;
 
 const ROW_STEPS: u64 = 500;
 
-/// What a source or a name counts for where their bytes are limited: so their number is, too.
+/// What a source, bytecode or a name counts for where their bytes are limited: so their number is, too.
 pub fn weight(bytes: &[u8]) -> usize {
     bytes.len() + 1024
 }
@@ -30,10 +30,10 @@ pub fn list<T: Decode<()>>(view: &View<'_>, name: &[u8]) -> Result<Vec<T>> {
     Ok(get(view, name)?.map(|(list, _)| list).unwrap_or_default())
 }
 
-pub fn put(txn: &mut Txn<'_>, name: &[u8], record: impl Encode, source: &[u8]) -> Result<()> {
+pub fn put(txn: &mut Txn<'_>, name: &[u8], record: impl Encode, rest: &[u8]) -> Result<()> {
     let record = bincode::encode_to_vec(record, standard()).expect("memory takes any record");
-    txn.steps().spend(ROW_STEPS + (record.len() + source.len()) as u64)?;
-    txn.put_system(name, &[&record, source].concat());
+    txn.steps().spend(ROW_STEPS + (record.len() + rest.len()) as u64)?;
+    txn.put_system(name, &[&record, rest].concat());
     Ok(())
 }
 

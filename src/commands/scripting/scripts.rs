@@ -1,4 +1,4 @@
-//! The scripts that are kept: each in a row `script/<digest>`, and named in one of two lists.
+//! The scripts that are kept: the bytecode of each in a row `script/<digest>`, and named in one of two lists.
 //!
 //! As in Redis 7.4, those of SCRIPT LOAD stay until SCRIPT FLUSH, and those of EVAL give way to newer ones.
 
@@ -24,7 +24,7 @@ type Listed = (Digest, usize);
 pub struct Script {
     pub digest: Digest,
     pub access: Access,
-    pub source: Bytes,
+    pub bytecode: Bytes,
 }
 
 fn row(digest: &Digest) -> Vec<u8> {
@@ -42,19 +42,22 @@ impl Script {
     pub fn find(view: &View<'_>, digest: &[u8]) -> Result<Option<Self>> {
         let Ok(mut digest) = Digest::try_from(digest) else { return Ok(None) };
         digest.make_ascii_lowercase();
-        Ok(rows::get(view, &row(&digest))?.map(|(access, source)| Self { digest, access, source }))
+        Ok(rows::get(view, &row(&digest))?.map(|(access, bytecode)| Self {
+            digest,
+            access,
+            bytecode,
+        }))
     }
 
     /// The script of a source, and whether it is kept.
-    pub fn of(view: &View<'_>, source: &Bytes) -> Result<(Self, bool)> {
+    pub fn of(view: &View<'_>, source: &[u8]) -> Result<(Self, bool)> {
         let digest = digest(source, view.steps())?;
         if let Some(kept) = Self::find(view, &digest)? {
             return Ok((kept, true));
         }
         view.steps().spend(lua::compile_steps(source))?;
         let access = Access::of(source)?;
-        compiled::code(Kind::Script, digest, source, view.steps())?;
-        Ok((Self { digest, access, source: source.clone() }, false))
+        Ok((Self { digest, access, bytecode: compiled::compile(Kind::Script, source)? }, false))
     }
 
     /// Keeps one that is not kept yet, until newer ones need its room.
@@ -87,8 +90,8 @@ impl Script {
     }
 
     fn add_to(&self, txn: &mut Txn<'_>, list: &mut Vec<Listed>) -> Result<()> {
-        list.push((self.digest, rows::weight(&self.source)));
-        rows::put(txn, &row(&self.digest), self.access, &self.source)
+        list.push((self.digest, rows::weight(&self.bytecode)));
+        rows::put(txn, &row(&self.digest), self.access, &self.bytecode)
     }
 }
 

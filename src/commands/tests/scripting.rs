@@ -7,9 +7,9 @@ use super::Keyspace;
 use super::keyspace::refusal;
 use crate::commands::run;
 
-/// A script of 100 KB.
+/// A script of 100 KB, also as bytecode.
 fn script(number: usize) -> Bytes {
-    format!("return {number}{}", " ".repeat(100_000)).into()
+    format!("return {number}, '{}'", " ".repeat(100_000)).into()
 }
 
 fn is_kept(keyspace: &mut Keyspace, number: usize) -> bool {
@@ -32,7 +32,7 @@ fn evaluated_scripts_give_way_and_loaded_ones_stay() {
 }
 
 #[test]
-fn a_script_costs_the_same_whether_or_not_this_thread_has_compiled_it() {
+fn a_script_costs_the_same_whether_or_not_this_thread_has_loaded_it() {
     let left = || {
         let request = ["EVAL".into(), script(0), "0".into()];
         let twice = |txn: &mut storage::Txn<'_>| {
