@@ -32,6 +32,7 @@ mod pubsub;
 mod pushes;
 mod reads;
 mod replica;
+mod script_reads;
 mod shortage;
 mod subscriber;
 mod tracking;
@@ -208,6 +209,6 @@ impl Gatekeeper for Server {
 
     fn is_query(&self, command: &Command, request: &[Bytes]) -> bool {
         let store = self.replica.load().current.load();
-        scripting::is_query(&store.view(0, look::LOG_TIME), command, request)
+        scripting::is_query(&store, command, request)
     }
 }

@@ -8,7 +8,6 @@ use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::Notify;
 
-use super::look::LOG_TIME;
 use super::{Server, now};
 use crate::commands::{AdminVerb, Command, Group, scripting};
 use crate::session::Plan;
@@ -92,7 +91,7 @@ impl Server {
         let writes = |command: &Command, request: &[Bytes]| match command.group {
             Group::HyperLogLog => true,
             Group::Scripting if command.is_write() => {
-                !scripting::changes_no_data(&store.view(0, LOG_TIME), command, request)
+                !scripting::changes_no_data(&store, command, request)
             }
             _ => command.is_write(),
         };

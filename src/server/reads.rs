@@ -22,6 +22,7 @@ use super::events::{publish_misses, wants_misses};
 use super::long_reads::{self, Outlet};
 use super::look::{self, LOG_TIME, Looks, Next, push_time};
 use super::monitor::report_calls;
+use super::script_reads::{self, Logged};
 use super::tracking::cached_keys;
 use super::wire::Wire;
 use super::{Replica, Server};
@@ -97,6 +98,8 @@ impl Reading<'_> {
         let replica = Arc::clone(&self.replica);
         let mut looks = Looks::new(&replica);
         let mut rest = queries;
+        // How many were left when the log was last asked: that is done once for a script.
+        let mut logged_at = None;
         while !rest.is_empty() {
             let Look { replies, then } = look(self.server, &mut looks, rest, self.protocol);
             for (query, reply) in rest.iter().zip(&replies) {
@@ -109,6 +112,11 @@ impl Reading<'_> {
             let keys = || keys_to_fetch(same().map(|query| &query.request[..]));
             match looks.prepare(then, next.db, keys).await {
                 Ok(true) => {}
+                Ok(false) if next.command.is_script() && logged_at != Some(rest.len()) => {
+                    logged_at = Some(rest.len());
+                    rest = Box::pin(self.answer_script(rest)).await?;
+                    looks.begin_answer();
+                }
                 Ok(false) => {
                     self.answer_elsewhere(next).await?;
                     looks.begin_answer();
@@ -126,6 +134,25 @@ impl Reading<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Sees to the first query, a script that takes long or needs the log. Returns those that are left to answer.
+    async fn answer_script<'q>(&mut self, queries: &'q [Query]) -> io::Result<&'q [Query]> {
+        let (script, others) = (&queries[0], &queries[1..]);
+        let logged =
+            script_reads::log(self.server, &self.replica, self.wire.client(), script).await;
+        let left = match logged {
+            Err(error) => return self.give(script, &error.into()).await.map(|()| others),
+            Ok(Logged::Nothing) => return self.answer_elsewhere(script).await.map(|()| others),
+            Ok(Logged::Source) => queries,
+            Ok(Logged::Call(reply)) => {
+                self.give(script, &Answer::Reply(reply)).await.map(|()| others)?
+            }
+        };
+        match barrier(&self.replica).await {
+            Ok(()) => Ok(left),
+            Err(error) => self.refuse(left, error).await.map(|()| &[][..]),
+        }
     }
 
     /// Users have changed since the queries were checked.

@@ -19,6 +19,11 @@ fn load(node: &Node, script: &str) -> String {
     String::from_utf8_lossy(&digest).into_owned()
 }
 
+/// With the one function `f`.
+fn library(body: &str) -> String {
+    format!("#!lua name=l\nredis.register_function('f', function() {body} end)")
+}
+
 #[test]
 fn replicas_agree_on_scripts_after_a_restart_and_a_snapshot() {
     // Without the limit on how fast a snapshot is sent.
@@ -103,4 +108,30 @@ fn reads_that_compute_end_at_the_budget_of_their_node() {
         let reply = node.ask(&request);
         assert!(format!("{reply:?}").contains("more than 5000000 steps"), "{request:?}");
     }
+}
+
+#[test]
+fn a_call_that_was_taken_for_a_read_gets_what_it_needs_of_the_log() {
+    let cluster = Cluster::start(3);
+    let follower = &cluster.nodes[(cluster.await_leader() + 1) % 3];
+    let mut client = follower.client().unwrap();
+    let [reads, writes] =
+        ["GET", "INCR"].map(|it| library(&format!("return redis.call('{it}', 'n')")));
+    let script = "return redis.call('GET', 'n')";
+    let digest = load(follower, script);
+    for count in 1..=10 {
+        client.pipeline(&[vec!["FUNCTION", "LOAD", "REPLACE", &reads], vec!["GET", "n"]]).unwrap();
+        let requests = [
+            vec!["SCRIPT", "FLUSH"],
+            vec!["FUNCTION", "LOAD", "REPLACE", &writes],
+            vec!["FCALL", "f", "0"],
+            vec!["GET", "n"],
+            vec!["EVAL", script, "0"],
+            vec!["EVALSHA_RO", &digest, "0"],
+        ];
+        let replies = client.pipeline(&requests).unwrap();
+        assert_eq!(replies[2], Reply::Integer(count));
+        assert_eq!(replies[3..], vec![Reply::bulk(count.to_string()); 3]);
+    }
+    cluster.assert_equal_digests();
 }

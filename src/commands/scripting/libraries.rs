@@ -11,7 +11,7 @@ use super::compiled::{self, Kind};
 use super::host::out_of_memory;
 use super::rows;
 use super::scripts::{self, Script};
-use super::source::{Access, Digest, library_name};
+use super::source::{Access, Digest, library_name, only_reads};
 use crate::commands::Result;
 use crate::commands::errors::refuse;
 
@@ -121,13 +121,15 @@ impl NewLibrary {
             ))
             .into());
         }
+        let only_reads = only_reads(&source);
         for Function { name, flags, .. } in &library.functions {
             if txn.get_system(&function_row(name))?.is_some() {
                 return Err(
                     refuse(format!("ERR Function {} already exists", name.escape_ascii())).into()
                 );
             }
-            rows::put(txn, &function_row(name), (library.digest, Access::Declared(*flags)), b"")?;
+            let access = Access { flags: Some(*flags), only_reads };
+            rows::put(txn, &function_row(name), (library.digest, access), b"")?;
         }
         rows::put(txn, &source_row(&library.digest), (), &source)?;
         rows::put(txn, &bytecode_row(&library.digest), (), &bytecode)?;

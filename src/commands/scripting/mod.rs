@@ -11,6 +11,7 @@ mod eval;
 mod function;
 mod host;
 mod libraries;
+mod routing;
 mod rows;
 mod script;
 mod scripts;
@@ -21,11 +22,13 @@ use super::hints::{Group, Hints};
 use super::introspection::Help;
 use super::key_specs::{self, Keys, NO_KEYS};
 use super::{Arity, Write};
+pub use compiled::Kind;
 use eval::Eval;
 pub(super) use eval::answer;
-pub use eval::{changes_no_data, is_query};
+pub use routing::{LogNeed, changes_no_data, is_query, log_need};
 pub use rows::Usage;
 
+const KEEP: &str = "talus.keepscript";
 const ALL_NODES: &[&str] = &["request_policy:all_nodes", "response_policy:all_succeeded"];
 const ALL_SHARDS: &[&str] = &["request_policy:all_shards", "response_policy:all_succeeded"];
 const ANY_SHARD: &[&str] = &["request_policy:all_shards", "response_policy:one_succeeded"];
@@ -84,6 +87,12 @@ pub(super) static TABLE: &[Command] = &Command::family(
             "Depends on the subcommand.",
             "Manages the scripts that are kept.",
             "",
+        ),
+        Command::write::<script::Keep>(KEEP, exactly(2), NO_KEYS).internal().docs(
+            "7.2.0",
+            "O(N)",
+            "Keeps a script as EVAL does, without running it.",
+            "script",
         ),
     ],
 );

@@ -25,6 +25,25 @@ impl Write for Load {
     }
 }
 
+/// TALUS.KEEPSCRIPT script
+pub(super) struct Keep(Bytes);
+
+impl Parse for Keep {
+    fn parse(args: &mut Args<'_>) -> Result<Self, ReplyError> {
+        args.bytes().map(Self)
+    }
+}
+
+impl Write for Keep {
+    fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
+        let (script, is_kept) = Script::of(&txn.view(), &self.0)?;
+        if !is_kept {
+            script.keep_evaluated(txn)?;
+        }
+        Ok(Reply::OK)
+    }
+}
+
 /// SCRIPT EXISTS sha1 [sha1 ...]
 pub(super) struct Exists(Vec<Bytes>);
 

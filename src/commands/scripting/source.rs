@@ -5,51 +5,54 @@ use lua::{Flags, Registered};
 use resp::ReplyError;
 
 use crate::commands::errors::refuse;
-use crate::commands::lookup;
+use crate::commands::{Handler, lookup};
 
 /// The SHA-1 of a source, in hexadecimal digits of lower case.
 pub type Digest = [u8; 40];
 
 /// Whether a script or a function writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
-pub enum Access {
-    /// It has no `#!` line.
-    Undeclared,
-    /// Nor has this one, but it cannot be anything else than a read.
-    OnlyReads,
-    /// The bits of its [`Flags`].
-    Declared(u8),
+pub struct Access {
+    /// The bits of its [`Flags`]; none for a script without a `#!` line.
+    pub flags: Option<u8>,
+    /// See [`only_reads`].
+    pub only_reads: bool,
 }
 
 impl Access {
     /// That of a script.
     pub fn of(source: &[u8]) -> Result<Self, ReplyError> {
-        if !source.starts_with(b"#!") {
-            return Ok(if only_reads(source) { Self::OnlyReads } else { Self::Undeclared });
-        }
-        let (engine, options) =
-            shebang(source).ok_or_else(|| refuse("ERR Invalid script shebang"))?;
-        if engine != "lua" {
-            return Err(refuse(format!("ERR Unexpected engine in script shebang: #!{engine}")));
-        }
-        let mut flags = Flags::default();
-        for option in options {
-            let unknown = || refuse(format!("ERR Unknown lua shebang option: {option}"));
-            for name in option.strip_prefix("flags=").ok_or_else(unknown)?.split_terminator(',') {
-                let unknown = || refuse(format!("ERR Unexpected flag in script shebang: {name}"));
-                flags = flags.with(name.as_bytes()).ok_or_else(unknown)?;
-            }
-        }
-        Ok(Self::Declared(flags.0))
+        Ok(Self { flags: flags(source)?.map(|flags| flags.0), only_reads: only_reads(source) })
+    }
+
+    /// What its flags say, if it has any.
+    pub fn declares_writes(self) -> Option<bool> {
+        self.flags.map(|flags| !Flags(flags).forbids_writes())
     }
 
     pub fn may_write(self) -> bool {
-        match self {
-            Self::Undeclared => true,
-            Self::OnlyReads => false,
-            Self::Declared(flags) => !Flags(flags).forbids_writes(),
+        !self.only_reads && self.declares_writes() != Some(false)
+    }
+}
+
+/// The flags in the first line of a script.
+fn flags(source: &[u8]) -> Result<Option<Flags>, ReplyError> {
+    if !source.starts_with(b"#!") {
+        return Ok(None);
+    }
+    let (engine, options) = shebang(source).ok_or_else(|| refuse("ERR Invalid script shebang"))?;
+    if engine != "lua" {
+        return Err(refuse(format!("ERR Unexpected engine in script shebang: #!{engine}")));
+    }
+    let mut flags = Flags::default();
+    for option in options {
+        let unknown = || refuse(format!("ERR Unknown lua shebang option: {option}"));
+        for name in option.strip_prefix("flags=").ok_or_else(unknown)?.split_terminator(',') {
+            let unknown = || refuse(format!("ERR Unexpected flag in script shebang: {name}"));
+            flags = flags.with(name.as_bytes()).ok_or_else(unknown)?;
         }
     }
+    Ok(Some(flags))
 }
 
 /// The name in the first line of a library.
@@ -94,18 +97,18 @@ fn shebang(source: &[u8]) -> Option<(String, Vec<String>)> {
     Some((words.next()?.strip_prefix("#!")?.to_owned(), words.collect()))
 }
 
-/// Whether every command that a script can call is spelled out, and a read. Few scripts declare `no-writes`.
+/// Whether every command that a source can call is spelled out, and a read. Few scripts declare `no-writes`.
 ///
 /// Commands are reached through the variable `redis` alone, and that by its name, `_G` or `load…` alone. Words in
 /// strings and comments count, too: that only errs on the safe side.
-fn only_reads(source: &[u8]) -> bool {
+pub fn only_reads(source: &[u8]) -> bool {
+    const HARMLESS: [&str; 4] = [".error_reply", ".status_reply", ".sha1hex", ".register_function"];
     let source = String::from_utf8_lossy(source);
     let is_indirect = |word| matches!(word, "_G" | "load" | "loadstring");
     let mut words = source.split(|it: char| !it.is_ascii_alphabetic() && it != '_');
     let is_harmless = |used: &str| {
         let call = used.strip_prefix(".call(").or_else(|| used.strip_prefix(".pcall("));
-        call.is_some_and(names_a_read)
-            || [".error_reply", ".status_reply", ".sha1hex"].iter().any(|it| used.starts_with(it))
+        call.is_some_and(names_a_read) || HARMLESS.iter().any(|it| used.starts_with(it))
     };
     !words.any(is_indirect) && source.split("redis").skip(1).all(is_harmless)
 }
@@ -116,7 +119,8 @@ fn names_a_read(arguments: &str) -> bool {
     let name = ['\'', '"'].into_iter().find_map(|it| first.strip_prefix(it)?.strip_suffix(it));
     // The verdict is stored, so all versions must come to it.
     let row = name.and_then(|name| lookup(name.as_bytes()));
-    row.is_some_and(|row| row.is_read() && row.since_level == storage::FIRST_LEVEL)
+    let row = row.filter(|row| row.since_level == storage::FIRST_LEVEL);
+    row.is_some_and(|row| row.is_read() || matches!(row.handler, Handler::Local(_)))
 }
 
 #[cfg(test)]
