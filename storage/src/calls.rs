@@ -29,6 +29,7 @@ impl Calls {
         if bytes + (self.lengths.len() + request.len()) * size_of::<usize>() <= BYTES_MAX {
             self.requests.push((db, request.len()));
             self.lengths.extend(request.iter().map(Bytes::len));
+            self.text.reserve(bytes - self.text.len());
             request.iter().for_each(|word| self.text.extend_from_slice(word));
         }
     }

@@ -11,6 +11,7 @@ use super::source::{Access, Digest};
 use crate::commands::Result;
 use crate::commands::errors::refuse;
 
+const PREFIX: &[u8] = b"script/";
 const LOADED: &[u8] = b"scripts/loaded";
 const LOADED_BYTES_MAX: usize = 6 << 20;
 /// The oldest first.
@@ -27,8 +28,12 @@ pub struct Script {
     pub bytecode: Bytes,
 }
 
-fn row(digest: &Digest) -> Vec<u8> {
-    [b"script/", &digest[..]].concat()
+/// Without an allocation: every call looks for one.
+fn row(digest: &Digest) -> [u8; PREFIX.len() + size_of::<Digest>()] {
+    let mut row = [0; _];
+    row[..PREFIX.len()].copy_from_slice(PREFIX);
+    row[PREFIX.len()..].copy_from_slice(digest);
+    row
 }
 
 /// The digest of a source.

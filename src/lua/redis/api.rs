@@ -33,8 +33,11 @@ pub static LOG: &[Native] = &[Native("log", log)];
 /// The digest by which a script is known.
 pub fn sha1_hex(bytes: &[u8]) -> [u8; 40] {
     let digest = <sha1::Sha1 as sha1::Digest>::digest(bytes);
-    let nibble = |at: usize| digest[at / 2] >> (4 - at % 2 * 4) & 0xf;
-    std::array::from_fn(|at| b"0123456789abcdef"[usize::from(nibble(at))])
+    let mut hex = [0; 40];
+    for (digits, byte) in hex.as_chunks_mut().0.iter_mut().zip(digest.iter()) {
+        *digits = [byte >> 4, byte & 0xf].map(|it| b"0123456789abcdef"[usize::from(it)]);
+    }
+    hex
 }
 
 fn refusal(why: &str) -> Reply {
