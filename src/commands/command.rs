@@ -493,6 +493,11 @@ impl Command {
         self.hints.contains(Hints::NO_AUTH)
     }
 
+    /// Whether it is allowed while a script is over its time.
+    pub const fn is_allowed_when_busy(&self) -> bool {
+        self.hints.contains(Hints::ALLOW_BUSY)
+    }
+
     /// Whether it is refused inside MULTI.
     pub const fn is_refused_in_multi(&self) -> bool {
         self.hints.contains(Hints::NO_MULTI)

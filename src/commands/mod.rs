@@ -141,7 +141,7 @@ fn read_args(view: &View<'_>, args: &mut Args<'_>, seed: u64) -> Result<Reply> {
         Handler::Read { read, .. } => read(view, args),
         Handler::Sample { sample, .. } => sample(view, args, seed),
         Handler::Local(answer) => Ok(answer(args)?),
-        _ if args.command().is_script() => scripting::answer(view, args, seed),
+        _ if args.command().is_script() => scripting::answer(view, args, seed, None),
         _ => Err(not_in_the_log().into()),
     };
     view.steps().check()?;

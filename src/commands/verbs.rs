@@ -270,6 +270,10 @@ pub enum AdminVerb {
     },
     /// What is subscribed to.
     PubSub(PubSubVerb),
+    /// SCRIPT KILL, FUNCTION KILL.
+    KillScripts(super::scripting::Kind),
+    /// FUNCTION STATS.
+    FunctionStats,
     /// What only Pika has.
     Pika(super::PikaVerb),
     /// The cluster's id and its members with their addresses, as JSON.

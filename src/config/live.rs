@@ -117,7 +117,10 @@ impl Live {
         let settings = SETTINGS.iter().map(|row| (row.config_name(), row.value(&config).redis()));
         let constants =
             redis::CONSTANTS.iter().map(|(name, value)| (name.to_string(), value.to_string()));
-        matching(patterns, settings.chain(constants))
+        let aliases = redis::ALIASES.iter().filter_map(|(name, _)| {
+            Some((name.to_string(), redis::setting(name)?.value(&config).redis()))
+        });
+        matching(patterns, settings.chain(aliases).chain(constants))
     }
 
     /// `CONFIG SET`: all pairs or none.

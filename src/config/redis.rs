@@ -37,6 +37,9 @@ pub const CONSTANTS: &[(&str, &str)] = &[
     ("unixsocket", ""),
 ];
 
+/// Older names of settings, each with the newer one.
+pub const ALIASES: &[(&str, &str)] = &[("lua-time-limit", "busy-reply-threshold")];
+
 /// The value of a constant, by its name in any case.
 pub fn constant(name: &str) -> Option<&'static (&'static str, &'static str)> {
     CONSTANTS.iter().find(|(known, _)| known.eq_ignore_ascii_case(name))
@@ -44,6 +47,8 @@ pub fn constant(name: &str) -> Option<&'static (&'static str, &'static str)> {
 
 /// The row that Redis knows by `name`, or whose path is `name`; in any case of letters.
 pub fn setting(name: &str) -> Option<&'static Setting> {
+    let alias = ALIASES.iter().find(|(older, _)| older.eq_ignore_ascii_case(name));
+    let name = alias.map_or(name, |(_, newer)| newer);
     SETTINGS.iter().find(|setting| {
         setting.redis_name.is_some_and(|known| known.eq_ignore_ascii_case(name))
             || setting.path().eq_ignore_ascii_case(name)
@@ -65,9 +70,9 @@ const EXACT: &str = "
     activerehashing aof-load-truncated aof-rewrite-incremental-fsync
     aof-timestamp-enabled aof-use-rdb-preamble aof_rewrite_cpulist appenddirname appendfilename
     auto-aof-rewrite-min-size auto-aof-rewrite-percentage bgsave_cpulist bio_cpulist
-    busy-reply-threshold crash-log-enabled crash-memcheck-enabled dbfilename disable-thp
+    crash-log-enabled crash-memcheck-enabled dbfilename disable-thp
     dynamic-hz hll-sparse-max-bytes jemalloc-bg-thread lfu-decay-time lfu-log-factor
-    locale-collate logfile lua-time-limit maxmemory-eviction-tenacity
+    locale-collate logfile maxmemory-eviction-tenacity
     oom-score-adj oom-score-adj-values pidfile proc-title-template
     propagation-error-behavior rdb-del-sync-files rdb-save-incremental-fsync rdbchecksum
     rdbcompression sanitize-dump-payload server_cpulist set-proc-title shutdown-on-sigint

@@ -362,6 +362,9 @@ settings! {
         /// steps of about a nanosecond, of which each byte that it writes takes one. One that takes
         /// more fails as a whole. It also limits SORT_RO, and reads by scripts, of JSON and of filters.
         request_steps_max: u64 = "1000000000" .within(1_000_000, 1_000_000_000_000).share(8);
+        /// While a script that only reads has run for longer, its node answers BUSY as Redis does,
+        /// until SCRIPT KILL or 60 times the steps above. With 0 all others are served meanwhile.
+        script_busy_ms: Millis = "0" .redis("busy-reply-threshold").live();
         /// Where the data is larger than the memory for it: how many keys or pages of collections
         /// one write or transaction may be expected to read from the disk. So many take all of
         /// its steps. The default is two seconds of a disk that needs 0.1 ms for each.

@@ -57,7 +57,7 @@ use crate::telemetry::Metrics;
 use crate::threads::Threads;
 
 pub use access::watch_users;
-pub use admin::{Blocked, FirstUsers, MemoryMarks, Saves, SlowLog};
+pub use admin::{Blocked, FirstUsers, MemoryMarks, RunningScripts, Saves, SlowLog};
 pub use barred::Barred;
 pub use budget::Budget;
 pub use control::{Control, Request};
@@ -95,6 +95,8 @@ pub struct Server {
     pub threads: Threads,
     /// What takes long.
     pub long: LongWork,
+    /// The scripts among that.
+    pub scripts: RunningScripts,
     /// Asks the node to change or to stop; see `node/`.
     pub control: Control,
     /// CLIENT PAUSE.
@@ -135,6 +137,7 @@ impl Server {
             long: LongWork::new(Arc::clone(&budget)),
             pushes: Pushes::new(config.clone(), Arc::clone(&budget), Arc::clone(&telemetry)),
             pubsub: PubSub::default(),
+            scripts: RunningScripts::default(),
             budget,
             config,
             clients: Clients::default(),
@@ -205,6 +208,10 @@ impl Gatekeeper for Server {
 
     fn level(&self) -> u32 {
         self.replica.load().level()
+    }
+
+    fn busy(&self) -> Option<ReplyError> {
+        self.scripts.busy()
     }
 
     fn is_query(&self, command: &Command, request: &[Bytes]) -> bool {

@@ -211,12 +211,18 @@ impl Reading<'_> {
             return Ok(());
         }
         let (server, protocol, asked) = (Arc::clone(self.server), self.protocol, query.clone());
+        let threshold = Duration::from_millis(server.config.now().limits.script_busy_ms.0);
+        let script = query.command.is_script().then(|| self.server.scripts.begin(query, threshold));
+        let control = script.as_ref().map(|script| Arc::clone(&script.control));
         let give = move |view: &mut View<'_>, outlet: &mut Outlet<'_>| {
             view.select(asked.db);
             view.set_caller(asked.caller.clone());
             view.count_uses(asked.touches);
-            let given = outlet.write(protocol, |out| {
-                asked.command.give(view, &asked.request, rand::random(), out)
+            let given = outlet.write(protocol, |out| match control {
+                Some(control) => {
+                    control.give(view, asked.command, &asked.request, rand::random(), out)
+                }
+                None => asked.command.give(view, &asked.request, rand::random(), out),
             });
             count(&server, view.lookups());
             view.take_calls().inspect(|calls| report_calls(&server, calls));

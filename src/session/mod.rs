@@ -2,7 +2,7 @@
 //!
 //! [`Session::plan`] decides without I/O; the connection carries the plan out. The gates a request
 //! passes stand here in order: known and well-formed, authenticated, permitted to its user, allowed to a
-//! subscriber, not inside MULTI, known to every member of the cluster.
+//! subscriber, not inside MULTI, not refused for a script, known to every member of the cluster.
 
 mod transaction;
 mod user;
@@ -82,6 +82,8 @@ pub trait Gatekeeper {
     fn note_denial(&self, client: &Client, user: &[u8], denial: &Denial, context: Context);
     /// What the requests of a transaction may take together.
     fn transaction_bytes_max(&self) -> usize;
+    /// What requests hear while a script is over `busy-reply-threshold`.
+    fn busy(&self) -> Option<ReplyError>;
     /// The node's role in Redis's words, for HELLO.
     fn role(&self) -> &'static str;
     /// The feature level that the log has reached here.
@@ -239,6 +241,11 @@ impl Session {
         if queued && command.is_refused_in_multi() {
             return Err(ReplyError::NotInMulti);
         }
+        if let Some(busy) = gate.busy()
+            && !command.is_allowed_when_busy()
+        {
+            return Err(busy);
+        }
         if command.since_level > self.level {
             self.level = gate.level();
         }
@@ -248,7 +255,8 @@ impl Session {
     /// A refused request ends the transaction it was meant for: at its EXEC, or at once if it was
     /// the EXEC.
     fn reject(&mut self, command: &Command, error: ReplyError) -> Plan {
-        if command.name != "exec" || !matches!(error, ReplyError::Arity(_) | ReplyError::NoPerm(_))
+        if command.name != "exec"
+            || !matches!(error, ReplyError::Arity(_) | ReplyError::NoPerm(_) | ReplyError::Busy(_))
         {
             return self.refuse(error);
         }

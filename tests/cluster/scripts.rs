@@ -135,3 +135,31 @@ fn a_call_that_was_taken_for_a_read_gets_what_it_needs_of_the_log() {
     }
     cluster.assert_equal_digests();
 }
+
+#[test]
+fn an_endless_read_can_be_killed_and_refuses_others_only_under_a_threshold() {
+    const ENDLESS: &str = "while true do pcall(function() while true do end end) end";
+    let cluster = Cluster::start_with(1, &["--set", "limits.request_steps_max=100000000000"]);
+    let node = &cluster.nodes[0];
+    let says = |request: &[&str], text| format!("{:?}", node.ask(request)).contains(text);
+    let mut client = node.client().unwrap();
+    let mut is_killed_by = |request: String, meanwhile: &dyn Fn()| {
+        client.send_raw(request.as_bytes());
+        client.flush().unwrap();
+        meanwhile();
+        format!("{:?}", client.receive().unwrap()).contains("killed by user")
+    };
+    node.ask(&["FUNCTION", "LOAD", &library(ENDLESS)]);
+    assert!(is_killed_by("FCALL f 0\r\n".into(), &|| {
+        cluster.wait_for("the function", |_| says(&["FUNCTION", "STATS"], "duration_ms"));
+        assert_eq!(node.ask(&["SET", "k", "v"]), Reply::OK);
+        assert!(says(&["SCRIPT", "KILL"], "No scripts"));
+        assert_eq!(node.ask(&["FUNCTION", "KILL"]), Reply::OK);
+    }));
+    assert_eq!(node.ask(&["CONFIG", "SET", "lua-time-limit", "1"]), Reply::OK);
+    assert!(is_killed_by(format!("EVAL '{ENDLESS}' 0\r\n"), &|| {
+        cluster.wait_for("BUSY", |_| says(&["GET", "k"], "only call SCRIPT KILL"));
+        assert_eq!(node.ask(&["SCRIPT", "KILL"]), Reply::OK);
+        assert_eq!(node.ask(&["GET", "k"]), Reply::bulk("v"));
+    }));
+}

@@ -192,6 +192,10 @@ impl Gatekeeper for OpenDoor {
         FEATURE_LEVEL
     }
 
+    fn busy(&self) -> Option<resp::ReplyError> {
+        None
+    }
+
     fn is_query(&self, _: &commands::Command, _: &[Bytes]) -> bool {
         false
     }

@@ -6,9 +6,9 @@ use storage::{Txn, View};
 
 use super::compiled::{self, Kind};
 use super::host::{Data, ScriptHost};
-use super::libraries;
 use super::scripts::Script;
 use super::source::Access;
+use super::{Control, libraries};
 use crate::commands::errors::refuse;
 use crate::commands::{Args, Command, Parse, Result, Write};
 
@@ -116,7 +116,12 @@ impl Eval {
 
 /// Answers a request for which [`super::is_query`] has held. If it needs the log after all, a view that may be cut
 /// short is: see [`super::log_need`].
-pub fn answer(view: &View<'_>, args: &mut Args<'_>, seed: u64) -> Result<Reply> {
+pub fn answer(
+    view: &View<'_>,
+    args: &mut Args<'_>,
+    seed: u64,
+    control: Option<&Control>,
+) -> Result<Reply> {
     let eval = Eval::parse(args)?;
     let (script, is_kept) = eval.find(view)?;
     let writes = eval.form.may_write(script.access);
@@ -126,5 +131,5 @@ pub fn answer(view: &View<'_>, args: &mut Args<'_>, seed: u64) -> Result<Reply> 
     if writes {
         return Err(refuse("TRYAGAIN the function was just replaced, and was not called").into());
     }
-    eval.run(&script, Data::Committed { view, seed })
+    eval.run(&script, Data::Committed { view, seed, control })
 }

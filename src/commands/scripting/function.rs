@@ -134,24 +134,22 @@ fn describe_function(function: Function) -> Reply {
     ])
 }
 
-/// FUNCTION STATS. It is answered from a state between two scripts, so none is running.
-pub(super) struct Stats;
-
-impl Parse for Stats {
-    fn parse(_: &mut Args<'_>) -> Result<Self, ReplyError> {
-        Ok(Self)
-    }
+/// The reply to FUNCTION STATS. `running` is a request of FCALL, and its age in milliseconds.
+pub fn stats(usage: Usage, running: Option<(Vec<Bytes>, u64)>) -> Reply {
+    let counts = [
+        ("libraries_count", Reply::count(usage.libraries)),
+        ("functions_count", Reply::count(usage.functions)),
+    ];
+    let running = running.map_or(Reply::Null, |(request, age_ms)| describe_call(request, age_ms));
+    map([("running_script", running), ("engines", map([("LUA", map(counts))]))])
 }
 
-impl Read for Stats {
-    fn read(&self, view: &View<'_>) -> Result<Reply> {
-        let Usage { libraries, functions, .. } = Usage::of(view)?;
-        let counts = [
-            ("libraries_count", Reply::count(libraries)),
-            ("functions_count", Reply::count(functions)),
-        ];
-        Ok(map([("running_script", Reply::Null), ("engines", map([("LUA", map(counts))]))]))
-    }
+fn describe_call(request: Vec<Bytes>, age_ms: u64) -> Reply {
+    map([
+        ("name", Reply::bulk_or_null(request.get(1).cloned())),
+        ("command", Reply::Array(request.into_iter().map(Reply::Bulk).collect())),
+        ("duration_ms", Reply::count(age_ms)),
+    ])
 }
 
 /// FUNCTION DUMP

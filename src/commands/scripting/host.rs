@@ -11,6 +11,7 @@ use rand::Rng as _;
 use resp::{Reply, ReplyError};
 use storage::{Message, Steps, Txn, View};
 
+use super::Control;
 use crate::commands::acl::Caller;
 use crate::commands::errors::refuse;
 use crate::commands::{self, AdminVerb, Args, Command, Error, Group, Handler, Result, SessionVerb};
@@ -23,6 +24,7 @@ pub enum Data<'a, 's> {
     Committed {
         view: &'a View<'s>,
         seed: u64,
+        control: Option<&'a Control>,
     },
 }
 
@@ -146,12 +148,15 @@ impl<'a, 's> ScriptHost<'a, 's> {
 
     /// What the script hears, unless it has to end.
     fn tell(&mut self, outcome: Result<Reply>) -> Result<Reply, Abort> {
-        self.reason = match outcome {
-            Ok(reply) => return Ok(reply),
-            Err(Error::Reply(error)) => return Ok(error.into()),
-            Err(reason) => reason,
-        };
-        Err(Abort::Host)
+        match outcome {
+            Err(Error::Reply(error)) => Ok(error.into()),
+            outcome => outcome.map_err(|reason| self.abort(reason)),
+        }
+    }
+
+    fn abort(&mut self, reason: Error) -> Abort {
+        self.reason = reason;
+        Abort::Host
     }
 
     fn on_data(&mut self, args: &mut Args<'_>) -> Result<Reply> {
@@ -192,7 +197,13 @@ impl<'a, 's> ScriptHost<'a, 's> {
 
 impl Host for ScriptHost<'_, '_> {
     fn spend(&mut self, steps: u64) -> Result<(), Abort> {
-        self.data.steps().spend(steps).map_err(|_| Abort::Host)
+        let spent = match self.data {
+            Data::Committed { view, control: Some(control), .. } => {
+                control.spend(view.steps(), steps)
+            }
+            _ => self.data.steps().spend(steps).map_err(Error::from),
+        };
+        spent.map_err(|reason| self.abort(reason))
     }
 
     fn call(&mut self, request: &[Bytes]) -> Result<Reply, Abort> {

@@ -7,6 +7,7 @@
 //! * Scripts and libraries are replicated state, in rows of the keyspace's own, and bounded.
 
 mod compiled;
+mod control;
 mod eval;
 mod function;
 mod host;
@@ -21,10 +22,12 @@ use super::command::{Command, at_least, exactly};
 use super::hints::{Group, Hints};
 use super::introspection::Help;
 use super::key_specs::{self, Keys, NO_KEYS};
-use super::{Arity, Write};
+use super::{AdminVerb, Arity, Write};
 pub use compiled::Kind;
+pub use control::Control;
 use eval::Eval;
 pub(super) use eval::answer;
+pub use function::stats;
 pub use routing::{LogNeed, changes_no_data, is_query, log_need};
 pub use rows::Usage;
 
@@ -123,11 +126,11 @@ static SCRIPT: &[Command] = &Command::family(
             "Prints this help.",
             "",
         ),
-        Command::local::<script::Kill>("script|kill", exactly(2))
+        Command::admin("script|kill", exactly(2), |_| Ok(AdminVerb::KillScripts(Kind::Script)))
             .no_script()
             .allow_busy()
             .tips(ANY_SHARD)
-            .docs("2.6.0", "O(1)", "Answers NOTBUSY: scripts are ended by their budget.", ""),
+            .docs("2.6.0", "O(1)", "Ends the scripts that this node runs as reads.", ""),
         changes::<script::Load>("script|load", exactly(3)).no_data().stale().tips(ALL_NODES).docs(
             "2.6.0",
             "O(N)",
@@ -162,11 +165,11 @@ static FUNCTION: &[Command] = &Command::family(
             "Prints this help.",
             "",
         ),
-        Command::local::<script::Kill>("function|kill", exactly(2))
+        Command::admin("function|kill", exactly(2), |_| Ok(AdminVerb::KillScripts(Kind::Library)))
             .no_script()
             .allow_busy()
             .tips(ANY_SHARD)
-            .docs("7.0.0", "O(1)", "Answers NOTBUSY: functions are ended by their budget.", ""),
+            .docs("7.0.0", "O(1)", "Ends the functions that this node runs as reads.", ""),
         Command::read::<function::List>("function|list", at_least(2), NO_KEYS)
             .no_script()
             .no_data()
@@ -189,16 +192,15 @@ static FUNCTION: &[Command] = &Command::family(
             "Creates the libraries of a dump.",
             "serialized-value [FLUSH | APPEND | REPLACE]",
         ),
-        Command::read::<function::Stats>("function|stats", exactly(2), NO_KEYS)
+        Command::admin("function|stats", exactly(2), |_| Ok(AdminVerb::FunctionStats))
             .no_script()
-            .no_data()
             .allow_busy()
             .tips(&[
                 "nondeterministic_output",
                 "request_policy:all_shards",
                 "response_policy:special",
             ])
-            .docs("7.0.0", "O(N)", "Returns how many libraries and functions there are.", ""),
+            .docs("7.0.0", "O(N)", "Returns which function runs, and how many there are.", ""),
     ],
 );
 

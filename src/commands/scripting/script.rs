@@ -77,21 +77,6 @@ impl Write for Flush {
     }
 }
 
-/// SCRIPT KILL, FUNCTION KILL. Replicas could not agree on where a script was killed; they do on where its budget ends.
-pub(super) struct Kill;
-
-impl Parse for Kill {
-    fn parse(_: &mut Args<'_>) -> Result<Self, ReplyError> {
-        Ok(Self)
-    }
-}
-
-impl Local for Kill {
-    fn answer(&self) -> Result<Reply, ReplyError> {
-        Err(refuse("NOTBUSY No scripts in execution right now."))
-    }
-}
-
 /// SCRIPT DEBUG <YES | SYNC | NO>
 pub(super) struct Debug;
 

@@ -27,6 +27,7 @@ mod place;
 mod process;
 mod pubsub;
 mod replication;
+mod scripts;
 mod slowlog;
 mod store;
 mod time;
@@ -43,6 +44,7 @@ pub use acl_file::FirstUsers;
 pub use blocked::{Blocked, Unblock, Waiting, unblocked};
 pub use memory::MemoryMarks;
 pub use persistence::Saves;
+pub use scripts::RunningScripts;
 pub use slowlog::{SlowLog, redacted};
 
 /// Carries out what `client` asks of the node.
@@ -85,6 +87,8 @@ pub async fn carry_out(server: &Arc<Server>, client: &Arc<Client>, verb: AdminVe
         }
         Verb::PubSub(verb) => pubsub::pubsub(server, verb).await,
         Verb::Pika(verb) => pika::pika(server, client, verb).await,
+        Verb::KillScripts(kind) => server.scripts.kill(kind).into(),
+        Verb::FunctionStats => scripts::function_stats(server).await.into(),
         Verb::SlowlogGet { count } => slowlog::get(server, count),
         Verb::SlowlogLen => slowlog::len(server),
         Verb::SlowlogReset => slowlog::reset(server),
