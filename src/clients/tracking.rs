@@ -2,6 +2,7 @@
 //!
 //! What every request asks of it takes no lock while tracking is off.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use bytes::Bytes;
@@ -20,6 +21,7 @@ const PREFIX_BYTES_MAX: usize = 64 << 10;
 pub struct TrackingMode {
     is_on: AtomicBool,
     options: Mutex<TrackingOptions>,
+    mark: OnceLock<u64>,
     has_opted: AtomicBool,
     is_redirect_broken: AtomicBool,
     author: AtomicU64,
@@ -45,7 +47,7 @@ impl TrackingMode {
         asked.prefixes.append(&mut options.prefixes);
         asked.prefixes.sort();
         asked.prefixes.dedup();
-        self.author.store(if asked.no_loop { rand::random_range(1..u64::MAX) } else { 0 }, Relaxed);
+        self.author.store(if asked.no_loop { self.mark() } else { 0 }, Relaxed);
         self.is_redirect_broken.store(false, Relaxed);
         self.is_on.store(true, Relaxed);
         options.clone_from(&asked);
@@ -105,6 +107,16 @@ impl TrackingMode {
     /// What marks the writes of this connection in the log: 0, unless it has asked for NOLOOP.
     pub fn author(&self) -> u64 {
         self.author.load(Relaxed)
+    }
+
+    /// What marks its scripts: not 0 also if the keys that they read are to be remembered.
+    pub fn script_author(&self) -> u64 {
+        if self.tracks_reads() { self.mark() } else { self.author() }
+    }
+
+    /// What it is called as an author. No connection to any node has the same.
+    pub fn mark(&self) -> u64 {
+        *self.mark.get_or_init(|| rand::random_range(1..u64::MAX))
     }
 
     /// Takes note that the connection that was to get the invalidations is gone.

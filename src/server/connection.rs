@@ -14,7 +14,6 @@ use tokio::task::coop;
 use super::blocking::keys_of;
 use super::limits::{FREE_BYTES, RUN_BYTES_MAX, RUN_COMMANDS_MAX, WRITE_BYTES};
 use super::pace::Pace;
-use super::tracking::cached_keys;
 use super::wire::Wire;
 use super::{Client, Server, admin, monitor, no_room, now, reads};
 use crate::commands::{self, AdminVerb, Command};
@@ -434,10 +433,6 @@ impl Connection {
     }
 
     async fn write_run(&mut self, writes: Writes, protocol: Protocol) {
-        let requests =
-            || writes.items.iter().flat_map(|item| &item.requests).map(|it| &it.args[..]);
-        let keys = || cached_keys(writes.commands.iter().copied().zip(requests()));
-        self.server.observers.tracking.remember(&self.client, keys).await;
         let begun = now();
         let replies = self.write(&writes.items).await;
         let took = begun.elapsed();

@@ -93,7 +93,8 @@ impl From<ReplyError> for Answer {
 
 impl Reading<'_> {
     async fn answer(&mut self, queries: &[Query]) -> io::Result<()> {
-        let keys = || cached_keys(queries.iter().map(|query| (query.command, &query.request[..])));
+        let reads = || queries.iter().filter(|query| query.command.is_read());
+        let keys = || cached_keys(reads().map(|query| (query.command, &query.request[..])));
         self.server.observers.tracking.remember(self.wire.client(), keys).await;
         let replica = Arc::clone(&self.replica);
         let mut looks = Looks::new(&replica);
@@ -214,9 +215,11 @@ impl Reading<'_> {
         let threshold = Duration::from_millis(server.config.now().limits.script_busy_ms.0);
         let script = query.command.is_script().then(|| self.server.scripts.begin(query, threshold));
         let control = script.as_ref().map(|script| Arc::clone(&script.control));
+        self.server.observers.tracking.remember(self.wire.client(), || declared_keys(query)).await;
         let give = move |view: &mut View<'_>, outlet: &mut Outlet<'_>| {
             view.select(asked.db);
             view.set_caller(asked.caller.clone());
+            view.set_author(asked.author);
             view.count_uses(asked.touches);
             let given = outlet.write(protocol, |out| match control {
                 Some(control) => {
@@ -225,7 +228,10 @@ impl Reading<'_> {
                 None => asked.command.give(view, &asked.request, rand::random(), out),
             });
             count(&server, view.lookups());
-            view.take_calls().inspect(|calls| report_calls(&server, calls));
+            if let Some(calls) = view.take_calls() {
+                server.observers.tracking.invalidate_script_reads(&calls, declared_keys(&asked));
+                report_calls(&server, &calls);
+            }
             given
         };
         let (replica, name) = (&self.replica, query.command.name);
@@ -234,6 +240,11 @@ impl Reading<'_> {
             Err(error) => self.give(query, &error.into()).await,
         }
     }
+}
+
+/// Those of a script; none of another query.
+fn declared_keys(Query { command, request, .. }: &Query) -> Vec<&Bytes> {
+    cached_keys(command.is_script().then_some((*command, &request[..])))
 }
 
 /// The keys that requests will look for, as far as they are worth fetching together.
@@ -322,6 +333,7 @@ fn look(server: &Server, looks: &mut Looks<'_>, queries: &[Query], protocol: Pro
                 view.select(query.db);
             }
             view.set_caller(query.caller.clone());
+            view.set_author(query.author);
             let seed = seed.wrapping_add(replies.len() as u64);
             let reply = match query.command.handler {
                 Handler::Read { gives_faster: true, .. } => encode_one(view, query, protocol),
@@ -334,7 +346,10 @@ fn look(server: &Server, looks: &mut Looks<'_>, queries: &[Query], protocol: Pro
             replies.push(reply);
             // Only now: what is asked again is counted then.
             lookups = view.lookups();
-            view.take_calls().inspect(|calls| report_calls(server, calls));
+            if let Some(calls) = view.take_calls() {
+                server.observers.tracking.remember_script_reads(&calls);
+                report_calls(server, &calls);
+            }
             if view.steps().allowance() < look::STEPS_MAX - LOOK_STEPS {
                 break;
             }

@@ -46,8 +46,7 @@ async fn call(
     query: &Query,
 ) -> Result<Reply, ReplyError> {
     server.pause.hold(true).await;
-    let (user, author) =
-        (server.recheck(client, &query.request)?.revision, client.tracking.author());
+    let (user, author) = (server.recheck(client, &query.request)?.revision, query.author);
     let requests = vec![Request { args: query.request.clone() }];
     let items = [Item { db: query.db, requests, user, author, ..Item::default() }];
     let mut replies = replica.write(&items).await;

@@ -65,6 +65,8 @@ pub struct Query {
     pub touches: bool,
     /// For a script, unless its user may do everything.
     pub caller: Option<Arc<Caller>>,
+    /// As [`Item::author`].
+    pub author: u64,
 }
 
 /// What a request takes in memory.
@@ -291,10 +293,10 @@ impl Session {
                 return Ok(Plan::Read(self.query(command, request)));
             }
             Handler::Write { .. } if args.rounding_steps() > CHECK_STEPS_MAX => {
-                return Ok(Plan::Write(command, self.item(request)));
+                return Ok(Plan::Write(command, self.item(command, request)));
             }
             Handler::Write { check, .. } => match check(args) {
-                Ok(()) => return Ok(Plan::Write(command, self.item(request))),
+                Ok(()) => return Ok(Plan::Write(command, self.item(command, request))),
                 Err(error) => Err(error),
             },
             Handler::Session(verb) => verb.parse(args).and_then(|verb| self.carry_out(verb, gate)),
@@ -318,13 +320,19 @@ impl Session {
 
     fn query(&self, command: &'static Command, request: Request) -> Query {
         let caller = if command.is_script() { Caller::of(&self.user) } else { None };
-        Query { command, request, db: self.db, touches: self.client.touches(), caller }
+        let author = self.author(command.is_script());
+        Query { command, request, db: self.db, touches: self.client.touches(), caller, author }
     }
 
-    fn item(&self, request: Request) -> Item {
+    fn item(&self, command: &Command, request: Request) -> Item {
         let requests = vec![LogRequest { args: request }];
-        let (user, author) = (self.user.revision, self.client.tracking.author());
+        let (user, author) = (self.user.revision, self.author(command.is_script()));
         Item { db: self.db, requests, user, author, ..Item::default() }
+    }
+
+    fn author(&self, runs_script: bool) -> u64 {
+        let tracking = &self.client.tracking;
+        if runs_script { tracking.script_author() } else { tracking.author() }
     }
 
     /// Plans a step of a transaction that the log did not run.

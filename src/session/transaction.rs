@@ -137,7 +137,8 @@ impl Session {
             requests.push(LogRequest { args: request });
         }
         if !requests.is_empty() || !watches.is_empty() {
-            let (db, user, author) = (self.db, self.user.revision, self.client.tracking.author());
+            let author = self.author(exec.commands.iter().any(|command| command.is_script()));
+            let (db, user) = (self.db, self.user.revision);
             exec.item =
                 Some(Item { db, transaction: true, watches, requests, waiter: 0, user, author });
         }

@@ -1,5 +1,5 @@
-//! The commands that scripts have called, for a node's statistics and monitors. No state depends on them, and they
-//! are not taken back with their effects.
+//! The commands that scripts have called, for a node's statistics, monitors and tracking. No state depends on them,
+//! and they are not taken back with their effects.
 
 use bytes::Bytes;
 
@@ -16,6 +16,8 @@ pub struct Calls {
     lengths: Vec<usize>,
     /// The words, one behind the other: mostly nobody looks at them.
     text: Vec<u8>,
+    /// The keys that were read for authors ([`crate::Txn::set_author`]). All are kept: scripts pay for their words.
+    pub reads: Vec<(u64, Bytes)>,
 }
 
 impl Calls {
@@ -31,6 +33,12 @@ impl Calls {
             self.lengths.extend(request.iter().map(Bytes::len));
             self.text.reserve(bytes - self.text.len());
             request.iter().for_each(|word| self.text.extend_from_slice(word));
+        }
+    }
+
+    pub(crate) fn note_reads<'k>(&mut self, author: u64, keys: impl Iterator<Item = &'k Bytes>) {
+        if author != 0 {
+            self.reads.extend(keys.map(|key| (author, key.clone())));
         }
     }
 

@@ -261,6 +261,12 @@ impl<'s> Txn<'s> {
         self.state.touched.calls.note(command, db, request);
     }
 
+    /// A script reads keys, which matters if it has an author.
+    pub fn note_reads<'k>(&mut self, keys: impl Iterator<Item = &'k Bytes>) {
+        let touched = &mut self.state.touched;
+        touched.calls.note_reads(touched.author, keys);
+    }
+
     /// Publishes a message along with the changes.
     pub fn add_message(&mut self, message: Message) {
         self.state.touched.messages.push(message);

@@ -51,6 +51,7 @@ pub struct View<'a> {
     /// Boxed, since views are made often and few have any.
     calls: RefCell<Option<Box<Calls>>>,
     steps: Steps,
+    author: u64,
     caller: Option<Arc<dyn Any + Send + Sync>>,
 }
 
@@ -97,6 +98,7 @@ impl<'a> View<'a> {
             lookups: Cell::default(),
             calls: RefCell::default(),
             steps: Steps::default(),
+            author: 0,
             caller: None,
         };
         view.select(db);
@@ -129,6 +131,16 @@ impl<'a> View<'a> {
     /// As [`Txn::note_call`], for a script outside of the log.
     pub fn note_call(&self, command: usize, db: u32, request: &[Bytes]) {
         self.calls.borrow_mut().get_or_insert_default().note(command, db, request);
+    }
+
+    /// As [`Txn::note_reads`].
+    pub fn note_reads<'k>(&self, keys: impl Iterator<Item = &'k Bytes>) {
+        self.calls.borrow_mut().get_or_insert_default().note_reads(self.author, keys);
+    }
+
+    /// As [`Txn::set_author`].
+    pub fn set_author(&mut self, author: u64) {
+        self.author = author;
     }
 
     /// The calls that were noted since this was last asked.

@@ -45,6 +45,24 @@ fn caches_at_all_nodes_follow_a_key_that_changes_while_it_is_read() {
 }
 
 #[test]
+fn keys_that_a_script_reads_are_tracked_without_being_declared() {
+    let cluster = Cluster::start(3);
+    let leader = cluster.await_leader();
+    let mut client = track(&cluster.nodes[(leader + 1) % 3], &[]);
+    let read = "redis.call('GET', 'k')";
+    let (long, writes) =
+        (format!("for i = 1, 1e5 do end {read}"), format!("redis.call('INCR', 'n') {read}"));
+    let eval = |script| vec!["EVAL", script, "0"];
+    let transaction = vec![vec!["MULTI"], eval(read), vec!["EXEC"]];
+    for requests in [vec![eval(read)], vec![eval(&writes)], transaction, vec![eval(&long)]] {
+        assert!(!client.pipeline(&requests).unwrap().iter().any(Reply::is_error));
+        assert_eq!(client.take_push(), None);
+        cluster.nodes[leader].ask(&["MSET", "n", "0", "k", "v"]);
+        assert_eq!(hear(&mut client), invalidation(Some("k")), "{requests:?}");
+    }
+}
+
+#[test]
 fn a_change_amid_a_run_of_reads_is_told_after_their_replies() {
     let cluster = Cluster::start(1);
     let node = &cluster.nodes[0];

@@ -97,7 +97,7 @@ impl Eval {
         Ok((kept?, true))
     }
 
-    fn run(&self, script: &Script, data: Data<'_, '_>) -> Result<Reply> {
+    fn run<'a>(&'a self, script: &Script, data: Data<'a, '_>) -> Result<Reply> {
         if self.form.is_read_only && script.access.declares_writes() == Some(true) {
             return Err(
                 refuse("ERR Can not execute a script with write flag using *_ro command.").into()
@@ -105,7 +105,7 @@ impl Eval {
         }
         let code = compiled::load(script, data.steps())?;
         let (keys, args) = self.words.split_at(self.keys);
-        ScriptHost::run(data, self.form.may_write(script.access), |host| match self.form.by {
+        ScriptHost::run(data, self.form.may_write(script.access), keys, |host| match self.form.by {
             By::Name => {
                 lua::call_function(host, &code, lua::Call { name: &self.script, keys, args })
             }

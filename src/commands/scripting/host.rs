@@ -47,6 +47,8 @@ impl Data<'_, '_> {
 pub struct ScriptHost<'a, 's> {
     data: Data<'a, 's>,
     may_write: bool,
+    /// The keys that it declares, until it first reads.
+    declared: &'a [Bytes],
     /// None if it may do everything.
     caller: Option<Arc<Caller>>,
     /// The database that the script has selected: its caller's stays as it is.
@@ -74,10 +76,12 @@ impl<'a, 's> ScriptHost<'a, 's> {
     pub fn run(
         data: Data<'a, 's>,
         may_write: bool,
+        declared: &'a [Bytes],
         script: impl FnOnce(&mut Self) -> Result<Reply, Abort>,
     ) -> Result<Reply> {
         let (db, level, caller) = data.look(|view| (view.db(), view.level(), view.caller()));
-        let mut host = Self { data, may_write, caller, db, level, reason: Error::TooMuch };
+        let mut host =
+            Self { data, may_write, declared, caller, db, level, reason: Error::TooMuch };
         let reply = script(&mut host);
         if let Data::Log(txn) = host.data {
             txn.select(db);
@@ -119,6 +123,9 @@ impl<'a, 's> ScriptHost<'a, 's> {
             Data::Log(txn) => txn.note_call(command.id, self.db, request),
             Data::Committed { view, .. } => view.note_call(command.id, self.db, request),
         }
+        if command.is_read() {
+            self.note_reads(command, request);
+        }
         let args = &mut Args::from_script(command, request);
         match command.handler {
             Handler::Admin(verb) => self.answer_for_node(verb.parse(args)?),
@@ -134,6 +141,16 @@ impl<'a, 's> ScriptHost<'a, 's> {
                 Err(not_allowed().into())
             }
             _ => self.on_data(args),
+        }
+    }
+
+    /// For CLIENT TRACKING: the keys that are read, as in Redis 7.2, and with them those declared, as before it.
+    fn note_reads(&mut self, command: &Command, request: &[Bytes]) {
+        let read = command.keys_of(request).map(|(key, _)| key);
+        let keys = std::mem::take(&mut self.declared).iter().chain(read);
+        match &mut self.data {
+            Data::Log(txn) => txn.note_reads(keys),
+            Data::Committed { view, .. } => view.note_reads(keys),
         }
     }
 

@@ -6,7 +6,8 @@
 //!
 //! Invariants
 //! * A key is remembered before it is read, and a change is told after it can be read. So a change is in the reply,
-//!   or is told, or both.
+//!   or is told, or both. What a script reads is known only afterwards: it is remembered before any later change is
+//!   told, or else invalidated at once.
 //! * A connection writes no push between the moment a key is remembered and the reply: no invalidation overtakes
 //!   the value that it is about.
 //! * No invalidation is dropped. A key for which there is no room is invalidated, and so are all when this node may
@@ -16,6 +17,7 @@ mod prefixes;
 mod readers;
 mod table;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -23,7 +25,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use resp::{Reply, ReplyError};
-use storage::Touched;
+use storage::{Calls, Touched};
 use tokio::task::coop;
 
 use super::reads::barrier;
@@ -65,6 +67,24 @@ impl Tracking {
             self.with_table(|table| table.remember(client.id(), some));
             self.evict().await;
             coop::consume_budget().await;
+        }
+    }
+
+    /// Remembers what scripts have read of the committed state, which is still locked.
+    pub fn remember_script_reads(&self, calls: &Calls) {
+        if !calls.reads.is_empty() {
+            self.with_table(|table| table.remember_script_reads(calls));
+        }
+    }
+
+    /// Tells a client not to cache what its script has read of a snapshot, since which anything may have changed.
+    /// Some keys were remembered before.
+    pub fn invalidate_script_reads(&self, calls: &Calls, remembered: Vec<&Bytes>) {
+        let mut seen = BTreeSet::from_iter(remembered);
+        for (author, key) in calls.reads.iter().filter(|(_, key)| seen.insert(key)) {
+            self.with_table(|table| {
+                table.reader(*author).map(|id| table.invalidate_for(id, &[key]))
+            });
         }
     }
 

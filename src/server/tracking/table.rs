@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use resp::{Protocol, Reply};
-use storage::{Change, Touched};
+use storage::{Calls, Change, Touched};
 
 use super::prefixes::Prefixes;
 use super::readers::Readers;
@@ -40,6 +40,8 @@ pub struct Table {
     pushes: Pushes,
     config: Live,
     trackers: BTreeMap<u64, Tracker>,
+    /// The ids of those without BCAST, by their marks as authors.
+    authors: BTreeMap<u64, u64>,
     readers: Readers,
     prefixes: Prefixes,
 }
@@ -47,26 +49,46 @@ pub struct Table {
 impl Table {
     /// Nobody tracks yet.
     pub fn new(pushes: Pushes, config: Live) -> Self {
-        let (trackers, readers, prefixes) = Default::default();
-        Self { pushes, config, trackers, readers, prefixes }
+        let (trackers, authors, readers, prefixes) = Default::default();
+        Self { pushes, config, trackers, authors, readers, prefixes }
     }
 
     /// Adds a client, or changes its options.
     pub fn add(&mut self, tracker: Tracker) {
         let id = tracker.client.id();
         tracker.prefixes.iter().for_each(|prefix| self.prefixes.add(prefix, id));
+        if tracker.prefixes.is_empty() {
+            self.authors.insert(tracker.client.tracking.mark(), id);
+        }
         self.trackers.insert(id, tracker);
     }
 
     /// Removes a client. It stays among the readers of its keys, where it is passed over: to find them would take long.
     pub fn remove(&mut self, id: u64) {
-        let prefixes = self.trackers.remove(&id).into_iter().flat_map(|tracker| tracker.prefixes);
-        prefixes.for_each(|prefix| self.prefixes.remove(&prefix, id));
+        let Some(tracker) = self.trackers.remove(&id) else { return };
+        self.authors.remove(&tracker.client.tracking.mark());
+        tracker.prefixes.iter().for_each(|prefix| self.prefixes.remove(prefix, id));
     }
 
     /// A client reads keys.
     pub fn remember(&mut self, id: u64, keys: &[&Bytes]) {
         keys.iter().for_each(|key| self.readers.add(key, id));
+    }
+
+    /// The client that an author is, if it is at this node and its reads are remembered.
+    pub fn reader(&self, author: u64) -> Option<u64> {
+        self.authors.get(&author).copied()
+    }
+
+    /// Scripts have read keys.
+    pub fn remember_script_reads(&mut self, calls: &Calls) {
+        for (author, key) in &calls.reads {
+            if let Some(id) = self.reader(*author) {
+                self.readers.add(key, id);
+                // Each key that goes has at least a byte.
+                self.evict(1 + key.len());
+            }
+        }
     }
 
     /// Invalidates up to so many keys while there are too many. Returns how many.
@@ -86,6 +108,7 @@ impl Table {
         if !touched.emptied.is_empty() {
             return self.invalidate_all();
         }
+        self.remember_script_reads(&touched.calls);
         touched.changes().for_each(|(key, change)| self.invalidate(key, change));
         self.broadcast(touched);
     }
