@@ -493,11 +493,6 @@ impl Command {
         self.hints.contains(Hints::NO_AUTH)
     }
 
-    /// Whether it is allowed while a script is over its time.
-    pub const fn is_allowed_when_busy(&self) -> bool {
-        self.hints.contains(Hints::ALLOW_BUSY)
-    }
-
     /// Whether it is refused inside MULTI.
     pub const fn is_refused_in_multi(&self) -> bool {
         self.hints.contains(Hints::NO_MULTI)
@@ -515,11 +510,6 @@ impl Command {
     /// Whether the slow log passes it over.
     pub const fn is_not_slowlogged(&self) -> bool {
         self.hints.contains(Hints::SKIP_SLOWLOG)
-    }
-
-    /// Whether scripts may not call it.
-    pub const fn is_refused_in_scripts(&self) -> bool {
-        self.hints.contains(Hints::NO_SCRIPT)
     }
 
     /// How many words of a request are its name.

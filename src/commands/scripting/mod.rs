@@ -210,6 +210,16 @@ impl Command {
         self.hints.contains(Hints::SCRIPT)
     }
 
+    /// Whether scripts may not call it.
+    pub const fn is_refused_in_scripts(&self) -> bool {
+        self.hints.contains(Hints::NO_SCRIPT)
+    }
+
+    /// Whether it is allowed while a script is over its time.
+    pub const fn is_allowed_when_busy(&self) -> bool {
+        self.hints.contains(Hints::ALLOW_BUSY)
+    }
+
     const fn runs_script(self) -> Self {
         self.hint(Hints::SCRIPT).no_data()
     }
