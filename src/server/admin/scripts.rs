@@ -1,6 +1,6 @@
 //! The scripts and functions that this node runs as long reads: SCRIPT KILL, FUNCTION KILL and STATS, and `BUSY`.
 //!
-//! Nobody waits for them, so nobody has to be refused. That is done only under `busy-reply-threshold`, for those who
+//! Only other long work may wait for them, so others are refused only under `busy-reply-threshold`: for those who
 //! rely on it to learn of a script that does not end.
 
 use std::sync::Arc;
