@@ -86,8 +86,10 @@ impl Limit {
     }
 }
 
-/// No limit allows more elements than this, nor one that is longer: a small value is written as a whole.
+/// No limit allows more elements than this: a small value is written as a whole.
 const MOST: usize = 1 << 14;
+/// Nor does any allow a longer element. The largest page then has about 2 GiB, which its offsets can address.
+const ELEMENT_BYTES_MAX: usize = 64 << 10;
 /// Bytes of a small list for which the limit of its elements is above zero.
 const LIST_BYTES_MAX: usize = 8192;
 
@@ -116,7 +118,11 @@ impl Limits {
 
     /// Whether a size is within a limit.
     pub fn allow(&self, limit: Limit, size: usize) -> bool {
-        size <= MOST && size as i64 <= self.get(limit)
+        let most = match limit {
+            Limit::HashBytes | Limit::SetBytes | Limit::SortedSetBytes => ELEMENT_BYTES_MAX,
+            _ => MOST,
+        };
+        size <= most && size as i64 <= self.get(limit)
     }
 
     /// Whether a list of so many elements and bytes is small.
