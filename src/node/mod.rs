@@ -18,7 +18,6 @@ mod row_price;
 mod samples;
 mod service;
 mod status;
-mod sweep;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -108,7 +107,7 @@ async fn serve(live: Live, original_is_gone: bool) -> Result<(), Failure> {
     tokio::spawn(server::invalidate_while_cut_off(Arc::clone(&server)));
     tokio::spawn(server::follow_members_for_monitors(Arc::clone(&server)));
     tokio::spawn(row_price::run(Arc::clone(&server)));
-    tokio::spawn(sweep::run(Arc::clone(&server)));
+    tokio::spawn(server::sweep_regularly(Arc::clone(&server)));
     tokio::spawn(evict::run(Arc::clone(&server)));
     tokio::spawn(level::run(Arc::clone(&server)));
     tokio::spawn(status::observe(Arc::clone(&server)));

@@ -26,7 +26,7 @@ use crate::config::{Config, Live};
 use crate::identity::{DataDir, Identity, Life};
 use crate::keyspace::{Current, Home, Keyspace, Observer};
 use crate::router::{Broadcast, PackerLimits, Router, RouterContext, RouterLimits};
-use crate::server::{Observers, Replica, Server};
+use crate::server::{Observers, Pause, Replica, Server};
 use crate::telemetry::Metrics;
 use crate::telemetry::spikes::Event;
 use crate::threads::Threads;
@@ -48,6 +48,7 @@ pub(super) struct Parts {
     raft_runtime: Option<Runtime>,
     pub(super) threads: Threads,
     pub(super) observers: Arc<Observers>,
+    pause: Arc<Pause>,
 }
 
 impl Drop for Parts {
@@ -84,6 +85,7 @@ impl Parts {
         let shared = Shared::new(live.data_bytes() as usize)
             .with_usage_of(live.config().storage.usage_keys as usize, wall_clock_ms());
         Ok(Self {
+            pause: Arc::default(),
             observers: Arc::new(Observers::new(live.clone(), Arc::clone(&telemetry))),
             live,
             telemetry,
@@ -206,7 +208,8 @@ impl Parts {
         let bytes_max = config.limits.messages_bytes_max.as_usize();
         let broadcast = Broadcast::start(context.clone(), members, telemetry, bytes_max);
         let router = self.router(context, &config, &consensus);
-        Ok(Replica::new(life, consensus, current, router, broadcast, self.peers.clone(), wal))
+        let (peers, pause) = (self.peers.clone(), Arc::clone(&self.pause));
+        Ok(Replica::new(life, consensus, current, router, broadcast, peers, wal).paused_by(pause))
     }
 
     /// Node 1 of a fresh cluster is its first voter.

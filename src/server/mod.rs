@@ -35,6 +35,7 @@ mod replica;
 mod script_reads;
 mod shortage;
 mod subscriber;
+mod sweep;
 mod tracking;
 mod waiters;
 mod wire;
@@ -70,6 +71,7 @@ pub use pause::Pause;
 pub use pubsub::PubSub;
 pub use pushes::Pushes;
 pub use replica::{Digests, Replica};
+pub use sweep::sweep_regularly;
 pub use tracking::invalidate_while_cut_off;
 pub use waiters::watch_waiters;
 
@@ -100,7 +102,7 @@ pub struct Server {
     /// Asks the node to change or to stop; see `node/`.
     pub control: Control,
     /// CLIENT PAUSE.
-    pub pause: Pause,
+    pub pause: Arc<Pause>,
     /// Sends clients what they have not asked for.
     pub pushes: Pushes,
     /// Channels and their subscribers.
@@ -142,13 +144,13 @@ impl Server {
             config,
             clients: Clients::default(),
             telemetry,
+            pause: Arc::clone(&replica.pause),
             replica: ArcSwap::from_pointee(replica),
             digests: Digests::default(),
             started: now(),
             run_id: run_id.iter().map(|byte| format!("{byte:02x}")).collect(),
             threads,
             control,
-            pause: Pause::default(),
             blocked: Blocked::default(),
             observers,
             slowlog,

@@ -14,7 +14,7 @@ use raft::{Consensus, NodeId, Peers};
 use resp::{Reply, ReplyError};
 use storage::Digester;
 
-use super::Barred;
+use super::{Barred, Pause};
 use crate::identity::{Identity, Life};
 use crate::keyspace::{Current, Keyspace, users};
 use crate::router::{Broadcast, Router};
@@ -35,6 +35,7 @@ pub struct Replica {
     pub peers: Peers,
     /// The log of this node.
     pub wal: Wal,
+    pub(super) pause: Arc<Pause>,
     life: Mutex<Life>,
     held_up_by: Mutex<Vec<NodeId>>,
     barred: ArcSwapOption<Barred>,
@@ -60,10 +61,16 @@ impl Replica {
             broadcast,
             peers,
             wal,
+            pause: Arc::default(),
             life: Mutex::new(life),
             held_up_by: Mutex::default(),
             barred: ArcSwapOption::empty(),
         }
+    }
+
+    /// Obeys the CLIENT PAUSE of a node, which outlasts its replicas.
+    pub fn paused_by(self, pause: Arc<Pause>) -> Self {
+        Self { pause, ..self }
     }
 
     /// Whether this node still has to become a voter.
@@ -131,8 +138,10 @@ impl Replica {
         }
     }
 
-    /// Removes so many keys whose time has come. That pushes log time forward to the leader's clock.
+    /// Removes so many keys whose time has come, but none during a pause. Either way that pushes log time
+    /// forward to the leader's clock.
     pub async fn sweep(&self, keys_max: u32) {
+        let keys_max = if self.pause.holds(true) { 0 } else { keys_max };
         let count = Bytes::from(keys_max.to_string());
         // An error here leaves log time as it is, which is always a correct time.
         let _ = self.carry_out(vec![Bytes::from_static(b"TALUS.SWEEP"), count]).await;

@@ -8,6 +8,7 @@ use resp::{Reply, ReplyError};
 
 use super::blocked::Unblock;
 use crate::commands::verbs::{ClientKill, ClientType, KillFilters};
+use crate::server::sweep::sweep_if_due;
 use crate::server::{Client, Server};
 
 /// CLIENT LIST.
@@ -82,9 +83,10 @@ pub fn pause(server: &Server, timeout_ms: u64, all: bool) -> Reply {
 /// A year: beyond that the clock's arithmetic would end before the pause does.
 const PAUSE_MS_MAX: u64 = 365 * 24 * 3600 * 1000;
 
-/// CLIENT UNPAUSE.
-pub fn unpause(server: &Server) -> Reply {
+/// CLIENT UNPAUSE. The sweep that the pause has held back comes before the answer.
+pub async fn unpause(server: &Server) -> Reply {
     server.pause.end();
+    sweep_if_due(server).await;
     Reply::OK
 }
 

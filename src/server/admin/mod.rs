@@ -60,7 +60,7 @@ pub async fn carry_out(server: &Arc<Server>, client: &Arc<Client>, verb: AdminVe
         Verb::ClientList { kind, ids } => clients::list(server, kind, &ids),
         Verb::ClientKill(whom) => clients::kill(server, client, &whom),
         Verb::ClientPause { timeout_ms, all } => clients::pause(server, timeout_ms, all),
-        Verb::ClientUnpause => clients::unpause(server),
+        Verb::ClientUnpause => clients::unpause(server).await,
         Verb::ClientUnblock { id, error } => clients::unblock(server, id, error),
         Verb::Acl(verb) => acl::acl(server, client, verb).await.into(),
         Verb::Tracking(verb) => tracking::carry_out(server, client, verb),

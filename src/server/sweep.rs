@@ -1,0 +1,35 @@
+//! Removes keys whose time has come: the leader proposes bounded sweeps while keys are due.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::{Replica, Server, now};
+use crate::telemetry::spikes::Event;
+
+/// Sweeps for as long as the node runs.
+pub async fn sweep_regularly(server: Arc<Server>) {
+    loop {
+        tokio::time::sleep(server.config.config().storage.sweep_interval_ms.duration()).await;
+        sweep_if_due(&server).await;
+    }
+}
+
+/// One round.
+pub(super) async fn sweep_if_due(server: &Server) {
+    let replica = server.replica.load_full();
+    if server.sweeps.load(Ordering::Relaxed) && !server.pause.holds(true) && has_due(&replica) {
+        let begun = now();
+        // Whatever became of it, the next round looks again.
+        replica.sweep(server.config.config().storage.sweep_keys_max).await;
+        server.telemetry.spikes.note(Event::Sweep, begun.elapsed());
+    }
+}
+
+fn has_due(replica: &Replica) -> bool {
+    if !replica.consensus.status().is_leader() {
+        return false;
+    }
+    let next = replica.current.load().next_deadline();
+    let next = next.unwrap_or_else(|fault| crate::fault::fatal(&fault));
+    next.is_some_and(|deadline| deadline <= replica.router.now_ms())
+}
