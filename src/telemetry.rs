@@ -147,6 +147,8 @@ group! {
         keyspace_hits,
         /// Keys looked up and not found
         keyspace_misses,
+        /// Changes of keys, and of whole databases, that were applied
+        keyspace_changes,
         /// Large values that were left to be deleted in the background
         values_freed_lazily,
         /// Log entries proposed by this node

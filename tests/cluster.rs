@@ -34,6 +34,8 @@ mod pubsub;
 mod quorum;
 #[path = "cluster/scripts.rs"]
 mod scripts;
+#[path = "cluster/settings.rs"]
+mod settings;
 #[path = "cluster/stats.rs"]
 mod stats;
 #[path = "cluster/sync.rs"]

@@ -175,6 +175,7 @@ pub(crate) struct Inner<S: StateMachine> {
     pub(crate) changes: tokio::sync::Mutex<()>,
     /// The index that a snapshot shall hold.
     wanted: AtomicU64,
+    pub growth: Arc<Growth>,
     worker: Mutex<Option<oneshot::Receiver<()>>>,
     opened: Instant,
     /// Milliseconds after `opened` of the last message from a leader, plus one.
@@ -307,6 +308,7 @@ impl<S: StateMachine> Consensus<S> {
             receiver: Arc::new(Receiver::new(Arc::clone(&snapshots))),
             changes: tokio::sync::Mutex::new(()),
             wanted: AtomicU64::new(0),
+            growth,
             worker: Mutex::new(Some(ended)),
             opened: Instant::now(),
             heard_ms: AtomicU64::new(0),
@@ -314,7 +316,7 @@ impl<S: StateMachine> Consensus<S> {
             log: flushed,
             tasks,
         });
-        keeper::start(&inner, growth, snapshots, on_fault);
+        keeper::start(&inner, snapshots, on_fault);
         greeting::start(&inner);
         Ok(Self(inner))
     }

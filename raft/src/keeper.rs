@@ -1,6 +1,7 @@
 //! What a shard does by itself: snapshots and purges by bytes, local reads for a leader that is
 //! alone, and the end of membership changes that were left half done.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
@@ -10,7 +11,7 @@ use openraft::{LinearizerOption, RaftState, ServerState};
 use tokio::time::sleep;
 
 use crate::beside::blocking;
-use crate::consensus::Inner;
+use crate::consensus::{Consensus, Inner};
 use crate::machine::StateMachine;
 use crate::observe::{Growth, LocalReads, sole_voter};
 use crate::snapshot::Snapshots;
@@ -29,14 +30,20 @@ const LAG_MAX: u64 = 4;
 /// How often it looks whether the snapshot is stale.
 const RENEWAL: Duration = Duration::from_secs(30);
 
+impl<S: StateMachine> Consensus<S> {
+    /// Changes [`crate::Options::log_bytes_kept`].
+    pub fn keep_log_bytes(&self, bytes: u64) {
+        self.inner().growth.kept.store(bytes, Ordering::Relaxed);
+    }
+}
+
 /// Starts its tasks on the current runtime. They end with the shard.
 pub(crate) fn start<S: StateMachine>(
     inner: &Arc<Inner<S>>,
-    growth: Arc<Growth>,
     snapshots: Arc<Snapshots>,
     on_fault: OnFault,
 ) {
-    tokio::spawn(house(Arc::downgrade(inner), growth));
+    tokio::spawn(house(Arc::downgrade(inner), Arc::clone(&inner.growth)));
     tokio::spawn(renew(Arc::downgrade(inner), snapshots));
     tokio::spawn(local_reads(Arc::downgrade(inner), on_fault));
 }
@@ -66,12 +73,13 @@ async fn house<S: StateMachine>(inner: Weak<Inner<S>>, growth: Arc<Growth>) {
         growth.forget(purged);
         // Only what a snapshot holds may go.
         let covered = metrics.snapshot.map(|id| id.index);
-        let target = covered.min(growth.index_before(options.log_bytes_kept));
+        let kept = growth.kept.load(Ordering::Relaxed);
+        let target = covered.min(growth.index_before(kept));
         if let Some(index) = target.filter(|index| *index > purged) {
             let _ = inner.raft().trigger().purge_log(index).await;
         }
         // Only now: who is given up makes way for a purge that is due already.
-        let far_behind = growth.index_before(LAG_MAX.saturating_mul(options.log_bytes_kept));
+        let far_behind = growth.index_before(LAG_MAX.saturating_mul(kept));
         growth.give_up(covered.min(far_behind).unwrap_or(0));
         let joint = metrics.membership_config.membership().get_joint_config().len() > 1;
         if joint

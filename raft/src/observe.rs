@@ -70,6 +70,8 @@ pub(crate) fn sole_voter(membership: &Membership, node: NodeId) -> bool {
 pub(crate) struct Growth {
     /// Bytes between two marks.
     grain: u64,
+    /// Bytes of log that are kept behind a snapshot.
+    pub kept: AtomicU64,
     marks: Mutex<Marks>,
     /// Log up to here is kept for nobody.
     given_up: AtomicU64,
@@ -87,7 +89,7 @@ impl Growth {
     /// Marks so close that `kept` bytes are known well enough.
     pub fn new(kept: u64) -> Self {
         let grain = (kept / 256).min(1 << 20);
-        Self { grain, marks: Mutex::default(), given_up: AtomicU64::new(0) }
+        Self { grain, kept: kept.into(), marks: Mutex::default(), given_up: AtomicU64::new(0) }
     }
 
     pub fn total(&self) -> u64 {

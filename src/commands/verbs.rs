@@ -224,6 +224,8 @@ pub enum AdminVerb {
     Save,
     /// Take a snapshot.
     BgSave,
+    /// BGREWRITEAOF
+    BgRewriteAof,
     /// Stop this node.
     Shutdown(Shutdown),
     /// The last slow requests.

@@ -135,7 +135,8 @@ impl Live {
             let name = pairs.first().map_or("", |(name, _)| name);
             return Err(refused(name, problem.message.clone()));
         }
-        if config.server.clients_max > self.now().server.clients_max {
+        let files = |config: &Config| config.own_files() + u64::from(config.server.clients_max);
+        if files(&config) > files(&self.now()) {
             provide_files(&config)?;
         }
         for setting in targets.iter().filter_map(Target::setting).filter(|setting| setting.is_live)

@@ -22,6 +22,7 @@ pub mod problem;
 pub mod redis;
 pub mod reference;
 pub mod rewrite;
+mod save_points;
 pub mod settings;
 pub mod source;
 #[cfg(test)]

@@ -29,7 +29,6 @@ pub const CONSTANTS: &[(&str, &str)] = &[
     ("no-appendfsync-on-rewrite", "no"),
     ("replica-read-only", "yes"),
     ("replica-serve-stale-data", "no"),
-    ("save", ""),
     ("slave-read-only", "yes"),
     ("slave-serve-stale-data", "no"),
     ("stop-writes-on-bgsave-error", "yes"),
@@ -55,11 +54,20 @@ pub fn setting(name: &str) -> Option<&'static Setting> {
     })
 }
 
+/// The row that a directive of a `redis.conf` sets.
+pub fn directive(name: &str) -> Option<&'static Setting> {
+    setting(name).filter(|_| !SIZED_FOR_REDIS.iter().any(|it| it.eq_ignore_ascii_case(name)))
+}
+
+/// Settings that are not taken from a `redis.conf`: what suits data in memory would do harm here.
+const SIZED_FOR_REDIS: &[&str] = &["repl-backlog-size", "save"];
+
 /// Whether a `redis.conf` may hold `name` although nothing here depends on it.
 pub fn is_without_effect(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     let known = |set: &str| set.split_whitespace().any(|word| word == name);
     constant(&name).is_some()
+        || SIZED_FOR_REDIS.contains(&name.as_str())
         || known(EXACT)
         || FAMILIES.iter().any(|start| name.starts_with(start))
 }

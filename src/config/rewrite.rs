@@ -66,7 +66,10 @@ pub fn toml_value(row: &Setting, config: &Config) -> Value {
 fn redis(text: &str, config: &Config, rows: &[&Setting]) -> String {
     let mut lines: Vec<Option<String>> = text.lines().map(|line| Some(line.to_string())).collect();
     for row in rows {
-        let new = format!("{} {}", row.config_name(), redis_value(row, config));
+        // Some settings would be ignored under the name that Redis has for them.
+        let is_read = super::redis::directive(&row.config_name()).is_some();
+        let name = if is_read { row.config_name() } else { row.path() };
+        let new = format!("{name} {}", redis_value(row, config));
         let of_row = |line: &Option<String>| line.as_deref().is_some_and(|line| sets(line, row));
         let places: Vec<usize> = (0..lines.len()).filter(|place| of_row(&lines[*place])).collect();
         for place in &places {

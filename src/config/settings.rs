@@ -4,6 +4,7 @@
 //! `talus config show` are all read off these rows. Adding a setting = adding a row.
 
 use super::EventClasses;
+use super::save_points::SavePoints;
 use super::value::{
     Bytes, Channels, EvictionPolicy, Level, Listen, LogFormat, Millis, OutputLimits, Seconds,
     Value, Words,
@@ -299,11 +300,14 @@ settings! {
         snapshot_log_bytes: Bytes = "512mb" .within(MB, 1024 * GB).share(2);
         /// … and, if it has grown at all, this often.
         snapshot_interval_s: Seconds = "3600" .within(1, 31_536_000);
+        /// More snapshots: pairs of seconds and changes of keys, both since the last save. Writes are
+        /// durable without them.
+        snapshot_points: SavePoints = "" .redis("save").live();
         /// Log kept behind a snapshot for members that were away. More than is written while a
         /// snapshot is sent, or a slow member needs one after the other. The place of each entry is in
         /// memory: of small entries that is up to a fifth of the log. For a member that is slow, not
         /// away, up to four times as much is kept.
-        log_keep_bytes: Bytes = "256mb" .within(MB, 1024 * GB).share(4);
+        log_keep_bytes: Bytes = "256mb" .redis("repl-backlog-size").within(MB, 1024 * GB).share(4).live();
         /// A snapshot is sent no faster than this per second; 0 is no limit.
         snapshot_bytes_per_s: Bytes = "0";
         /// How far a learner may be behind, in log entries, when it becomes a voter.

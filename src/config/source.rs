@@ -146,7 +146,7 @@ impl Reader<'_> {
     }
 
     fn directive(&mut self, place: String, name: &str, values: &[String]) {
-        if let Some(setting) = redis::setting(name) {
+        if let Some(setting) = redis::directive(name) {
             let text = values.join(" ");
             self.contents.assignments.push(Assignment { setting, text, place });
         } else if redis::is_without_effect(name) {

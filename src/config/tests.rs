@@ -219,8 +219,8 @@ fn config_get_matches_patterns() {
     let expected = [
         ("maxclients", "10000"),
         ("raft.heartbeat_ms", "100"),
-        ("appendonly", "yes"),
         ("save", ""),
+        ("appendonly", "yes"),
     ];
     assert_eq!(got, pairs(&expected));
     let limits = live.get(&["client-output-buffer-limit"]);

@@ -109,6 +109,7 @@ async fn serve(live: Live, original_is_gone: bool) -> Result<(), Failure> {
     tokio::spawn(row_price::run(Arc::clone(&server)));
     tokio::spawn(server::sweep_regularly(Arc::clone(&server)));
     tokio::spawn(evict::run(Arc::clone(&server)));
+    tokio::spawn(server::save_at_points(Arc::clone(&server)));
     tokio::spawn(level::run(Arc::clone(&server)));
     tokio::spawn(status::observe(Arc::clone(&server)));
     tokio::spawn(status::warn(Arc::clone(&server)));

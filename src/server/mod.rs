@@ -59,6 +59,7 @@ use crate::threads::Threads;
 
 pub use access::watch_users;
 pub use admin::{Blocked, FirstUsers, MemoryMarks, RunningScripts, Saves, SlowLog};
+pub use admin::{Blocked, FirstUsers, MemoryMarks, Saves, SlowLog, save_at_points};
 pub use barred::Barred;
 pub use budget::Budget;
 pub use control::{Control, Request};
@@ -117,6 +118,8 @@ pub struct Server {
     pub memory: MemoryMarks,
     /// SAVE, BGSAVE, LASTSAVE.
     pub saves: Saves,
+    /// BGREWRITEAOF.
+    pub rewrites: Saves,
     /// Whether the leader proposes sweeps of expired keys.
     pub sweeps: AtomicBool,
 }
@@ -156,6 +159,7 @@ impl Server {
             slowlog,
             memory: MemoryMarks::default(),
             saves: Saves::default(),
+            rewrites: Saves::default(),
             sweeps: AtomicBool::new(true),
         }
     }

@@ -59,6 +59,8 @@ impl Observer for Observers {
         self.waiters.applied(store, &touched, attempts);
         self.telemetry.counters.values_freed_lazily.add(touched.buried);
         self.telemetry.called_by_scripts(touched.calls.counts());
+        let changes = touched.changes().len() + touched.emptied.len();
+        self.telemetry.counters.keyspace_changes.add(changes as u64);
         self.monitors.show_applied(&touched.calls);
         self.events.note(touched);
     }

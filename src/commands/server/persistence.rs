@@ -1,4 +1,4 @@
-//! SAVE, BGSAVE, LASTSAVE, SHUTDOWN.
+//! SAVE, BGSAVE, BGREWRITEAOF, LASTSAVE, SHUTDOWN.
 
 use resp::ReplyError;
 
@@ -12,6 +12,11 @@ const N_KEYS: &str = "O(N) where N is the size of what changed";
 pub(super) static TABLE: &[Command] = &Command::family(
     Group::Server,
     [
+        Command::admin("bgrewriteaof", exactly(1), |_| Ok(AdminVerb::BgRewriteAof))
+            .for_admins()
+            .no_script()
+            .no_async_loading()
+            .docs("1.0.0", "O(1)", "Begins to replace the log by a snapshot.", ""),
         Command::admin("bgsave", at_least(1), background_save)
             .for_admins()
             .no_script()

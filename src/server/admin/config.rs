@@ -87,6 +87,7 @@ async fn set_here(server: &Server, pairs: &[(Bytes, Bytes)]) -> Result<(), Reply
         pairs.iter().map(|(name, value)| readable(name, value)).collect::<Result<_, _>>()?;
     pairs.iter().try_for_each(|(name, value)| check_password(server, name, value))?;
     server.config.set(&pairs).map_err(|error| ReplyError::Raw(error.to_string()))?;
+    server.replica.load().consensus.keep_log_bytes(server.config.now().raft.log_keep_bytes.0);
     server.slowlog.follow(&server.config);
     server.telemetry.spikes.set_threshold(server.config.now().log.spike_threshold_ms.0);
     server.observers.tracking.evict().await;

@@ -43,8 +43,8 @@ use crate::commands::verbs::AdminVerb;
 pub use acl_file::FirstUsers;
 pub use blocked::{Blocked, Unblock, Waiting, unblocked};
 pub use memory::MemoryMarks;
-pub use persistence::Saves;
 pub use scripts::RunningScripts;
+pub use persistence::{Saves, save_at_points};
 pub use slowlog::{SlowLog, redacted};
 
 /// Carries out what `client` asks of the node.
@@ -79,6 +79,7 @@ pub async fn carry_out(server: &Arc<Server>, client: &Arc<Client>, verb: AdminVe
         Verb::LastSave => persistence::last_save(server),
         Verb::Save => persistence::save(server).await,
         Verb::BgSave => persistence::background_save(server),
+        Verb::BgRewriteAof => persistence::rewrite_log(server),
         Verb::Shutdown(how) => persistence::shut_down(server, how).await,
         Verb::Cluster(verb) => cluster::cluster(server, verb).await,
         Verb::TalusMembers => members::members(server),

@@ -1,4 +1,4 @@
-//! SAVE, BGSAVE, LASTSAVE and SHUTDOWN.
+//! SAVE, BGSAVE, BGREWRITEAOF, LASTSAVE and SHUTDOWN.
 //!
 //! A write is on disk before it is answered, so nothing is lost by never saving. To save is to
 //! take a snapshot: it shortens the log and what a restart or a new member has to read.
@@ -21,6 +21,8 @@ pub struct Saves {
     count: AtomicU64,
     last_unix_s: AtomicU64,
     last_took_s: AtomicU64,
+    /// The count of changes when the last one began.
+    changes: AtomicU64,
 }
 
 impl Default for Saves {
@@ -32,6 +34,7 @@ impl Default for Saves {
             count: AtomicU64::new(0),
             last_unix_s: AtomicU64::new(unix_seconds()),
             last_took_s: AtomicU64::new(u64::MAX),
+            changes: AtomicU64::new(0),
         }
     }
 }
@@ -104,6 +107,42 @@ pub fn background_save(server: &Arc<Server>) -> Reply {
     Reply::simple("Background saving started")
 }
 
+/// Saves whenever one of the points of the setting `save` is reached, for as long as the node runs.
+pub async fn save_at_points(server: Arc<Server>) {
+    loop {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let seconds = unix_seconds().saturating_sub(server.saves.last_unix_s());
+        if server.config.now().raft.snapshot_points.is_reached(seconds, unsaved_changes(&server)) {
+            background_save(&server);
+        }
+    }
+}
+
+/// How many changes were applied since the last save began.
+pub fn unsaved_changes(server: &Server) -> u64 {
+    let saved = server.saves.changes.load(Ordering::Relaxed);
+    server.telemetry.counters.keyspace_changes.get().saturating_sub(saved)
+}
+
+/// BGREWRITEAOF: takes a snapshot, and drops all of the log that it holds. A member that lacks some of that gets
+/// the snapshot.
+pub fn rewrite_log(server: &Arc<Server>) -> Reply {
+    if !server.rewrites.begin() {
+        return Reply::Error(refusal("Background append only file rewriting already in progress"));
+    }
+    let (server, consensus) = (Arc::clone(server), server.replica.load().consensus.clone());
+    tokio::spawn(async move {
+        let began = server::now();
+        let taken = consensus.snapshot(SNAPSHOT_TIME_MAX).await;
+        match &taken {
+            Ok(index) => consensus.purge(*index).await,
+            Err(error) => tracing::warn!(%error, "BGREWRITEAOF took no snapshot"),
+        }
+        server.rewrites.end(began.elapsed(), taken.is_err());
+    });
+    Reply::simple("Background append only file rewriting started")
+}
+
 fn already_running() -> ReplyError {
     refusal("Background save already in progress")
 }
@@ -114,9 +153,13 @@ async fn take_snapshot(server: &Arc<Server>) -> Result<(), ReplyError> {
     let server = Arc::clone(server);
     let task = tokio::spawn(async move {
         let began = server::now();
+        let changes = server.telemetry.counters.keyspace_changes.get();
         let consensus = server.replica.load().consensus.clone();
         let taken = consensus.snapshot(SNAPSHOT_TIME_MAX).await.map(drop);
         let taken = taken.map_err(|error| refusal(&error.to_string()));
+        if taken.is_ok() {
+            server.saves.changes.store(changes, Ordering::Relaxed);
+        }
         server.saves.end(began.elapsed(), taken.is_err());
         taken
     });

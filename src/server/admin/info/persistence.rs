@@ -1,13 +1,12 @@
 //! `# Persistence`: the log and its snapshots in the words of AOF and RDB.
 
 use super::{Facts, Field, field, zeros};
-use crate::server::admin::persistence::Saves;
+use crate::server::admin::persistence::{Saves, unsaved_changes};
 
 /// Zero for a node that is ready: clients and tools wait until it is.
 const LOADING: &str = "loading";
 
 pub(super) fn fields(facts: &Facts<'_>) -> Vec<Field> {
-    let status = facts.replica.consensus.status();
     let mut fields = vec![field(LOADING, 0)];
     fields.extend(zeros([
         "async_loading",
@@ -17,20 +16,20 @@ pub(super) fn fields(facts: &Facts<'_>) -> Vec<Field> {
     ]));
     fields.push(field("current_fork_perc", "0.00"));
     fields.extend(zeros(["current_save_keys_processed", "current_save_keys_total"]));
-    fields.extend(snapshots(&facts.server.saves, status.applied.saturating_sub(status.snapshot)));
+    fields.extend(snapshots(&facts.server.saves, unsaved_changes(facts.server)));
     let segment_bytes = facts.server.config.now().raft.log_segment_bytes.0;
-    fields.extend(log(facts.replica.wal.stats().segments as u64 * segment_bytes));
+    let log_bytes = facts.replica.wal.stats().segments as u64 * segment_bytes;
+    fields.extend(log(&facts.server.rewrites, log_bytes));
     fields
 }
 
-fn snapshots(saves: &Saves, entries_since: u64) -> Vec<Field> {
-    let took = saves.last_took_s().map_or(-1, |seconds| seconds as i64);
+fn snapshots(saves: &Saves, changes: u64) -> Vec<Field> {
     let mut fields = vec![
-        field("rdb_changes_since_last_save", entries_since),
+        field("rdb_changes_since_last_save", changes),
         field("rdb_bgsave_in_progress", u8::from(saves.is_running())),
         field("rdb_last_save_time", saves.last_unix_s()),
-        field("rdb_last_bgsave_status", if saves.has_failed() { "err" } else { "ok" }),
-        field("rdb_last_bgsave_time_sec", took),
+        field("rdb_last_bgsave_status", last_status(saves)),
+        field("rdb_last_bgsave_time_sec", last_time(saves)),
         field("rdb_current_bgsave_time_sec", -1),
         field("rdb_saves", saves.count()),
     ];
@@ -42,16 +41,24 @@ fn snapshots(saves: &Saves, entries_since: u64) -> Vec<Field> {
     fields
 }
 
-/// The log is what Redis calls an AOF that is synced always, and is never rewritten.
-fn log(bytes: u64) -> Vec<Field> {
+fn last_status(saves: &Saves) -> &'static str {
+    if saves.has_failed() { "err" } else { "ok" }
+}
+
+fn last_time(saves: &Saves) -> i64 {
+    saves.last_took_s().map_or(-1, |seconds| seconds as i64)
+}
+
+/// The log is what Redis calls an AOF that is synced always.
+fn log(rewrites: &Saves, bytes: u64) -> Vec<Field> {
     let mut fields = vec![
         field("aof_enabled", 1),
-        field("aof_rewrite_in_progress", 0),
+        field("aof_rewrite_in_progress", u8::from(rewrites.is_running())),
         field("aof_rewrite_scheduled", 0),
-        field("aof_last_rewrite_time_sec", -1),
+        field("aof_last_rewrite_time_sec", last_time(rewrites)),
         field("aof_current_rewrite_time_sec", -1),
-        field("aof_last_bgrewrite_status", "ok"),
-        field("aof_rewrites", 0),
+        field("aof_last_bgrewrite_status", last_status(rewrites)),
+        field("aof_rewrites", rewrites.count()),
         field("aof_rewrites_consecutive_failures", 0),
         // An error on the log stops the node, so whoever can ask may be told this.
         field("aof_last_write_status", "ok"),

@@ -6,7 +6,9 @@ use super::{Facts, Field, field};
 use crate::server::admin::place::{Link, Member, Place};
 
 pub(super) fn fields(facts: &Facts<'_>) -> Vec<Field> {
-    lines(&facts.place)
+    let mut fields = lines(&facts.place);
+    fields.push(field("repl_backlog_size", facts.server.config.now().raft.log_keep_bytes.0));
+    fields
 }
 
 fn lines(place: &Place) -> Vec<Field> {
@@ -23,7 +25,6 @@ fn lines(place: &Place) -> Vec<Field> {
         field("master_repl_offset", place.applied),
         field("second_repl_offset", -1),
         field("repl_backlog_active", 0),
-        field("repl_backlog_size", 0),
         field("repl_backlog_first_byte_offset", 0),
         field("repl_backlog_histlen", 0),
     ]);
