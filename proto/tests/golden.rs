@@ -82,6 +82,8 @@ fn the_log() {
     let entry = log::Entry { level: 1, now_ms, seed, batches: vec![batch()], ..Default::default() };
     check("log.Entry", entry.clone());
     check("log.Entry-rows", log::Entry { row_steps: 100, ..Default::default() });
+    let restricted = log::Entry { lacks_replicas: true, is_full: true, ..Default::default() };
+    check("log.Entry-restrictions", restricted);
     check("log.Item-user", log::Item { user: 7, ..Default::default() });
     check("log.Item-author", log::Item { author: 7, ..Default::default() });
     check("log.Item-waiter", log::Item { waiter: 7, ..Default::default() });

@@ -48,6 +48,7 @@ mod modules;
 mod murmur;
 mod pika;
 mod pubsub;
+pub mod restrictions;
 pub mod scripting;
 mod server;
 mod sets;

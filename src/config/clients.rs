@@ -9,6 +9,14 @@ impl Live {
         self.now().server.clients_max as usize
     }
 
+    /// What all clients together may hold.
+    pub fn clients_bytes_max(&self) -> usize {
+        let config = self.now();
+        let max = config.limits.clients_bytes_max;
+        let portion = config.limits.clients_portion.of(config.storage.data_bytes_max);
+        if portion.0 == 0 { max } else { max.min(portion) }.as_usize()
+    }
+
     /// User and password for other nodes, if there is a password.
     pub fn peer_login(&self) -> Option<[String; 2]> {
         let config = self.now();

@@ -18,6 +18,7 @@ mod groups;
 pub mod live;
 pub mod load;
 mod memory;
+mod portion;
 pub mod problem;
 pub mod redis;
 pub mod reference;

@@ -21,10 +21,6 @@ pub const CONSTANTS: &[(&str, &str)] = &[
     ("lazyfree-lazy-user-flush", "yes"),
     ("latency-tracking", "yes"),
     ("latency-tracking-info-percentiles", "50 99 99.9"),
-    // Data lives on disk, so memory is no reason to evict; `storage.evict_above_keys` is one.
-    ("maxmemory", "0"),
-    // Clients that hold too much wait instead of being evicted: see `limits.clients_bytes_max`.
-    ("maxmemory-clients", "0"),
     ("maxmemory-samples", "5"),
     ("no-appendfsync-on-rewrite", "no"),
     ("replica-read-only", "yes"),
@@ -60,7 +56,7 @@ pub fn directive(name: &str) -> Option<&'static Setting> {
 }
 
 /// Settings that are not taken from a `redis.conf`: what suits data in memory would do harm here.
-const SIZED_FOR_REDIS: &[&str] = &["repl-backlog-size", "save"];
+const SIZED_FOR_REDIS: &[&str] = &["maxmemory", "repl-backlog-size", "save"];
 
 /// Whether a `redis.conf` may hold `name` although nothing here depends on it.
 pub fn is_without_effect(name: &str) -> bool {
@@ -94,7 +90,6 @@ const FAMILIES: &[&str] = &[
     "hash-max-",
     "list-compress-",
     "list-max-",
-    "min-replicas-",
     "min-slaves-",
     "repl-",
     "replica-",

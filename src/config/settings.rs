@@ -4,6 +4,7 @@
 //! `talus config show` are all read off these rows. Adding a setting = adding a row.
 
 use super::EventClasses;
+use super::portion::Portion;
 use super::save_points::SavePoints;
 use super::value::{
     Bytes, Channels, EvictionPolicy, Level, Listen, LogFormat, Millis, OutputLimits, Seconds,
@@ -287,6 +288,11 @@ settings! {
         inflight_batches_max: u32 = "4" .within(1, 255);
         /// A write not applied within this is answered with `-UNCERTAIN`.
         write_timeout_ms: Millis = "5000" .within(100, 600_000);
+        /// Writes are answered with `-NOREPLICAS` while fewer other members than this, voters or not,
+        /// have answered the leader lately. They need a quorum in any case.
+        replicas_min: u32 = "0" .redis("min-replicas-to-write").within(0, 2_147_483_647).live();
+        /// How long ago that may be; 0 turns `replicas_min` off.
+        replica_silence_max_s: Seconds = "10" .redis("min-replicas-max-lag").within(0, 2_147_483_647).live();
         /// A read not confirmed by a quorum within this is answered with `-CLUSTERDOWN`.
         read_timeout_ms: Millis = "3000" .within(100, 600_000);
         /// Reads that wait to be confirmed, at a time; more are answered with `-BUSY`.
@@ -339,6 +345,10 @@ settings! {
         /// that share an entry seem less idle than they are. A table beyond the processor's cache
         /// costs each command a read from memory.
         usage_keys: u32 = "65536" .within(1, 1 << 28);
+        /// Size of the data on the leader's disk, without log and snapshots; 0 is any. Above, writes
+        /// that may add to it are answered with `-OOM`. With an `eviction_policy`, keys are deleted
+        /// for good instead, and `-OOM` comes at twice the size. Set it alike on all nodes.
+        data_bytes_max: Bytes = "0" .redis("maxmemory").live();
         /// For caches: while all databases together have more keys than this, the leader deletes
         /// some for good, by `eviction_policy`. 0 is never. Set both alike on all nodes.
         evict_above_keys: u64 = "0" .live();
@@ -354,6 +364,8 @@ settings! {
         /// yet to take; the first 256kb of each client are not counted. Above, who wants more waits,
         /// and after a while is answered with `-BUSY`.
         clients_bytes_max: Bytes = "512mb" .within(MB, 1024 * GB).share(8).live();
+        /// A lower limit for the same, in bytes or as a percentage of `storage.data_bytes_max`; 0 is none.
+        clients_portion: Portion = "0" .redis("maxmemory-clients").live();
         /// Bytes of messages of PUBLISH that wait to be sent to another node. Above, the subscribers there
         /// miss new ones.
         messages_bytes_max: Bytes = "32mb" .within(MB, 512 * MB).share(64);

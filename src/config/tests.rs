@@ -129,7 +129,7 @@ fn a_toml_file_says_everything_that_is_wrong_with_it() {
 
 #[test]
 fn a_redis_file_is_understood() {
-    let text = "# mine\nport 7000\nbind 127.0.0.1 10.0.0.1\nsave 900 1\nsave 60 100\n\
+    let text = "# mine\nport 7000\nbind 127.0.0.1 10.0.0.1\nsave 900 1\nmaxmemory 1gb\n\
                 requirepass \"a b\\\"c\"\nclient-output-buffer-limit replica 512mb 128mb 60\n";
     let (_directory, path) = file("redis.conf", text);
     let loaded = load(Some(path), &[], &[]).expect("it is right");
@@ -284,8 +284,8 @@ fn config_set_refuses_in_the_words_of_redis() {
             failed("proto-max-bulk-len", "argument must be a memory value"),
         ),
         (
-            &[("maxmemory", "1gb")],
-            failed("maxmemory", "can't set immutable config: it is always '0' here"),
+            &[("tls-port", "1")],
+            failed("tls-port", "can't set immutable config: it is always '0' here"),
         ),
         (
             &[("slowlog-max-len", "-1")],

@@ -140,7 +140,7 @@ const BYTE_UNITS: [(&str, u64); 7] = [
 ];
 
 impl Bytes {
-    fn parse(text: &str) -> Option<Bytes> {
+    pub(super) fn parse(text: &str) -> Option<Bytes> {
         let text = text.to_ascii_lowercase();
         let unit =
             BYTE_UNITS.iter().find_map(|(name, size)| Some((text.strip_suffix(name)?, *size)));

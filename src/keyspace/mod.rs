@@ -31,10 +31,10 @@ use prost::Message;
 use proto::log::v1::{Batch, Entry, Item, Origin, Watch};
 use raft::{Committed, Mutant, Records, StateMachine, replace_file, sync_dir};
 use resp::{Protocol, Reply, ReplyError};
-use storage::{Options, Shared, Store, Txn, View};
+use storage::{Options, Restrictions, Shared, Store, Txn, View};
 
 use crate::commands::acl::{Caller, Users};
-use crate::commands::{self, attempt};
+use crate::commands::{self, attempt, restrictions};
 use budget::{Budget, Hurry};
 pub use observer::{Attempt, Observer};
 use sessions::{Admission, Sessions};
@@ -264,6 +264,8 @@ impl Keyspace {
         let decoded = Entry::decode(command.clone()).map_err(io::Error::other)?;
         level::rise(txn, decoded.level)?;
         txn.set_entry(entry.index, broken::log_time(&decoded), decoded.seed);
+        let Entry { lacks_replicas, is_full, .. } = decoded;
+        txn.restrictions = Restrictions { lacks_replicas, is_full };
         if broken::skips(entry.index) {
             return Ok((decoded.batches.iter().map(broken::skipped).collect(), 0.0));
         }
@@ -382,13 +384,19 @@ fn apply_item(
     Ok(reply)
 }
 
+fn admit(txn: &Txn<'_>, item: &Item) -> Result<(), ReplyError> {
+    restrictions::admit_all(txn, item.requests.iter().map(|request| &request.args[..]))
+}
+
 fn apply_one(txn: &mut Txn<'_>, item: &Item) -> commands::Result<Reply> {
+    admit(txn, item)?;
     txn.select(item.db);
     let request = item.requests.first();
     request.map_or(Ok(Reply::OK), |request| commands::run(txn, &request.args))
 }
 
 fn exec(txn: &mut Txn<'_>, item: &Item) -> commands::Result<Reply> {
+    admit(txn, item).map_err(|why| ReplyError::ExecAbortBecause(why.to_string()))?;
     if !watches_hold(&mut txn.view(), &item.watches)? {
         return Ok(Reply::NullArray);
     }

@@ -1,12 +1,12 @@
 //! Eviction, for caches: while there are more keys than `storage.evict_above_keys`, the leader looks at a
-//! sample and proposes to delete those that its policy values least.
+//! sample and proposes to delete those that its policy values least. [`super::reclaim`] asks for the same.
 //!
 //! Keys lie by slot, which has nothing to do with their use, so the next ones of a scan are a fair sample,
 //! unless thousands have the same hash tag.
 //!
 //! Invariants
 //! * Replicas only apply deletions: what the leader knows of the use of keys is in no log.
-//! * No write waits for room, or is refused: the limit is passed until eviction has caught up.
+//! * No write waits for room: the limit is passed until eviction has caught up.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -17,6 +17,7 @@ use resp::Reply;
 use storage::{Header, Store, Usage, View};
 
 use crate::commands::DATABASES;
+use crate::config::Config;
 use crate::config::value::EvictionPolicy as Policy;
 use crate::server::Server;
 
@@ -28,7 +29,7 @@ const CHOICE: usize = 5;
 const NAME_BYTES_MAX: usize = 512 << 10;
 
 /// Where the scan of each database goes on.
-type Cursors = BTreeMap<u32, u64>;
+pub(super) type Cursors = BTreeMap<u32, u64>;
 
 struct Candidate {
     db: u32,
@@ -42,17 +43,29 @@ pub(super) async fn run(server: Arc<Server>) {
     let mut cursors = Cursors::new();
     loop {
         tokio::time::sleep(server.config.config().storage.sweep_interval_ms.duration()).await;
-        while let Some(evicted @ 1..) = round(&server, &mut cursors).await {
-            server.telemetry.counters.evicted_keys.add(evicted);
-        }
+        let keys_max = |it: &Config| Some(it.storage.evict_above_keys).filter(|keys| *keys > 0);
+        evict_down_to(&server, &mut cursors, keys_max).await;
+    }
+}
+
+/// Evicts while there are more keys than the settings allow, which may change meanwhile.
+pub(super) async fn evict_down_to(
+    server: &Server,
+    cursors: &mut Cursors,
+    keys_max: impl Fn(&Config) -> Option<u64>,
+) {
+    while let Some(keys_max) = keys_max(&server.config.config())
+        && let Some(evicted @ 1..) = round(server, cursors, keys_max).await
+    {
+        server.telemetry.counters.evicted_keys.add(evicted);
     }
 }
 
 /// How many keys were evicted, if any were to be.
-async fn round(server: &Server, cursors: &mut Cursors) -> Option<u64> {
-    let (replica, config) = (server.replica.load_full(), server.config.config());
-    let (keys_max, policy) = (config.storage.evict_above_keys, config.storage.eviction_policy);
-    let is_on = keys_max > 0 && policy != Policy::Never && !server.pause.holds(true);
+async fn round(server: &Server, cursors: &mut Cursors, keys_max: u64) -> Option<u64> {
+    let replica = server.replica.load_full();
+    let policy = server.config.now().storage.eviction_policy;
+    let is_on = policy != Policy::Never && !server.pause.holds(true);
     if !(is_on && replica.consensus.status().is_leader() && replica.key_count() > keys_max) {
         return None;
     }

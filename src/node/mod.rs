@@ -13,6 +13,7 @@ mod join;
 mod level;
 mod objection;
 mod parts;
+mod reclaim;
 mod removal;
 mod row_price;
 mod samples;
@@ -108,6 +109,8 @@ async fn serve(live: Live, original_is_gone: bool) -> Result<(), Failure> {
     tokio::spawn(server::follow_members_for_monitors(Arc::clone(&server)));
     tokio::spawn(row_price::run(Arc::clone(&server)));
     tokio::spawn(server::sweep_regularly(Arc::clone(&server)));
+    tokio::spawn(server::watch_restrictions(Arc::clone(&server)));
+    tokio::spawn(reclaim::run(Arc::clone(&server)));
     tokio::spawn(evict::run(Arc::clone(&server)));
     tokio::spawn(server::save_at_points(Arc::clone(&server)));
     tokio::spawn(level::run(Arc::clone(&server)));

@@ -18,6 +18,7 @@ use proto::log::v1::{Entry, Item};
 use proto::node::v1::{ForwardReply, forward_reply};
 use raft::{Consensus, Mutant, WriteError};
 use resp::{Reply, ReplyError};
+use storage::Restrictions;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
@@ -91,6 +92,7 @@ struct State {
     in_flight: usize,
     last_now_ms: u64,
     row_steps: u64,
+    restrictions: Restrictions,
     holds: Holds,
     /// A timer is set that pumps.
     timer: bool,
@@ -175,6 +177,11 @@ impl Packer {
     /// What the next entries are to name as the price of a row.
     pub fn set_row_steps(&self, steps: u64) {
         self.inner.state.lock().row_steps = steps;
+    }
+
+    /// Which writes the next entries are to have refused.
+    pub fn restrict(&self, restrictions: Restrictions) {
+        self.inner.state.lock().restrictions = restrictions;
     }
 
     /// Keeps new entries from being proposed until the guard is dropped or its time is over;
@@ -298,6 +305,8 @@ impl State {
             seed: rand::random(),
             steps_max: limits.request_steps_max,
             row_steps: self.row_steps,
+            lacks_replicas: self.restrictions.lacks_replicas,
+            is_full: self.restrictions.is_full,
             ..Entry::default()
         };
         let mut entry = BytesMut::with_capacity(self.waiting_bytes.min(bytes_max) + 64);

@@ -65,7 +65,7 @@ impl Budget {
     }
 
     fn limit(&self) -> usize {
-        self.config.now().limits.clients_bytes_max.as_usize()
+        self.config.clients_bytes_max()
     }
 
     /// Charges `more`, if there is room.

@@ -32,6 +32,7 @@ mod pubsub;
 mod pushes;
 mod reads;
 mod replica;
+mod restrictions;
 mod script_reads;
 mod shortage;
 mod subscriber;
@@ -46,6 +47,7 @@ use std::time::Instant;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use resp::ReplyError;
 
 use crate::clients::{Client, Clients};
@@ -58,8 +60,7 @@ use crate::telemetry::Metrics;
 use crate::threads::Threads;
 
 pub use access::watch_users;
-pub use admin::{Blocked, FirstUsers, MemoryMarks, RunningScripts, Saves, SlowLog};
-pub use admin::{Blocked, FirstUsers, MemoryMarks, Saves, SlowLog, save_at_points};
+pub use admin::{Blocked, FirstUsers, MemoryMarks, RunningScripts, Saves, SlowLog, save_at_points};
 pub use barred::Barred;
 pub use budget::Budget;
 pub use control::{Control, Request};
@@ -72,6 +73,7 @@ pub use pause::Pause;
 pub use pubsub::PubSub;
 pub use pushes::Pushes;
 pub use replica::{Digests, Replica};
+pub use restrictions::watch_restrictions;
 pub use sweep::sweep_regularly;
 pub use tracking::invalidate_while_cut_off;
 pub use waiters::watch_waiters;
@@ -122,6 +124,8 @@ pub struct Server {
     pub rewrites: Saves,
     /// Whether the leader proposes sweeps of expired keys.
     pub sweeps: AtomicBool,
+    /// Held while restrictions are updated, lest a verdict by older settings come last.
+    restricting: Mutex<()>,
 }
 
 impl Server {
@@ -161,6 +165,7 @@ impl Server {
             saves: Saves::default(),
             rewrites: Saves::default(),
             sweeps: AtomicBool::new(true),
+            restricting: Mutex::default(),
         }
     }
 

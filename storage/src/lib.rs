@@ -85,7 +85,7 @@ pub use steps::{RowInFile, Steps};
 pub use store::Store;
 pub use strings::LongString;
 pub use touched::{Change, EXPIRED, Message, Touched};
-pub use txn::{Savepoint, Txn, TxnRng};
+pub use txn::{Restrictions, Savepoint, Txn, TxnRng};
 pub use usage::Usage;
 pub use view::{Lookups, View};
 

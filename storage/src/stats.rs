@@ -38,6 +38,8 @@ pub struct Stats {
     pub memtable_bytes: u64,
     /// Bytes of files on disk.
     pub file_bytes: u64,
+    /// Those of them that are not only kept for readers of an older state.
+    pub live_file_bytes: u64,
     /// Rows that had to be asked of RocksDB.
     pub rocks_reads: u64,
     /// Transactions.
@@ -52,6 +54,13 @@ pub struct Stats {
     pub is_compacting: bool,
 }
 
+impl Stats {
+    /// The size of the data, in files and on its way there. What was deleted counts until it is compacted.
+    pub fn data_bytes(&self) -> u64 {
+        self.live_file_bytes + self.memtable_bytes + self.dirty_bytes
+    }
+}
+
 impl Store {
     /// Figures about this store.
     pub fn stats(&self) -> Stats {
@@ -62,6 +71,7 @@ impl Store {
             block_bytes: core.blocks.get_usage() as u64,
             memtable_bytes: core.rocks.property("rocksdb.cur-size-all-mem-tables"),
             file_bytes: core.rocks.property("rocksdb.total-sst-files-size"),
+            live_file_bytes: core.rocks.property("rocksdb.live-sst-files-size"),
             rocks_reads: count(&core.counters.rocks_reads),
             commits: count(&core.counters.commits),
             drains: count(&core.counters.drains),

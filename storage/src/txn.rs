@@ -44,6 +44,8 @@ pub struct Txn<'s> {
     pub(crate) overlay: MutexGuard<'s, Overlay>,
     pub(crate) state: State,
     db: u32,
+    /// Those of the entry that is being applied.
+    pub restrictions: Restrictions,
     log_index: u64,
     seed: [u64; 2],
     rng: Option<TxnRng>,
@@ -53,6 +55,15 @@ pub struct Txn<'s> {
     pub(crate) scratch: Vec<u8>,
     /// The room of the last savepoint.
     spare: Vec<(u32, Space)>,
+}
+
+/// Why the leader has some writes of an entry refused. The store only hands it on.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Restrictions {
+    /// Too few members answer it.
+    pub lacks_replicas: bool,
+    /// The data is larger than it may be.
+    pub is_full: bool,
 }
 
 /// What a transaction changes besides rows.
@@ -110,6 +121,7 @@ impl<'s> Txn<'s> {
             rng: None,
             steps: Steps::default(),
             caller: None,
+            restrictions: Restrictions::default(),
             scratch: Vec::new(),
             spare: Vec::new(),
         }

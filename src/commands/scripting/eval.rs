@@ -80,7 +80,11 @@ impl Write for Eval {
         if !is_kept {
             script.keep_evaluated(txn)?;
         }
-        self.run(&script, Data::Log(txn))
+        let of_entry = txn.restrictions;
+        txn.restrictions = script.access.admit(of_entry)?;
+        let reply = self.run(&script, Data::Log(txn));
+        txn.restrictions = of_entry;
+        reply
     }
 }
 

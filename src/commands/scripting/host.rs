@@ -9,13 +9,13 @@ use bytes::Bytes;
 use lua::{Abort, Host};
 use rand::Rng as _;
 use resp::{Reply, ReplyError};
-use storage::{Message, Steps, Txn, View};
+use storage::{Message, Restrictions, Steps, Txn, View};
 
 use super::Control;
 use crate::commands::acl::Caller;
 use crate::commands::errors::refuse;
 use crate::commands::{self, AdminVerb, Args, Command, Error, Group, Handler, Result, SessionVerb};
-use crate::commands::{REDIS_VERSION, Want, table};
+use crate::commands::{REDIS_VERSION, Want, restrictions, table};
 
 /// What a script works on.
 pub enum Data<'a, 's> {
@@ -118,6 +118,13 @@ impl<'a, 's> ScriptHost<'a, 's> {
         let command = self.admit(request)?;
         if let Some(caller) = &self.caller {
             caller.authorize(command, request, self.data.steps())?;
+        }
+        if let Data::Log(txn) = &mut self.data
+            && command.is_write()
+        {
+            restrictions::admit(txn.restrictions, command)?;
+            // A script that has begun to write is not stopped halfway.
+            txn.restrictions = Restrictions::default();
         }
         match &mut self.data {
             Data::Log(txn) => txn.note_call(command.id, self.db, request),

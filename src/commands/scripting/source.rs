@@ -3,9 +3,10 @@
 use bincode::{Decode, Encode};
 use lua::{Flags, Registered};
 use resp::ReplyError;
+use storage::Restrictions;
 
 use crate::commands::errors::refuse;
-use crate::commands::{Handler, lookup};
+use crate::commands::{Handler, lookup, restrictions};
 
 /// The SHA-1 of a source, in hexadecimal digits of lower case.
 pub type Digest = [u8; 40];
@@ -22,12 +23,24 @@ pub struct Access {
 impl Access {
     /// That of a script.
     pub fn of(source: &[u8]) -> Result<Self, ReplyError> {
-        Ok(Self { flags: flags(source)?.map(|flags| flags.0), only_reads: only_reads(source) })
+        let flags = flags(source)?.map(|flags| flags.0);
+        // Flags are taken at their word: who does not declare `no-writes` is refused where writes are.
+        Ok(Self { flags, only_reads: flags.is_none() && only_reads(source) })
     }
 
     /// What its flags say, if it has any.
     pub fn declares_writes(self) -> Option<bool> {
         self.flags.map(|flags| !Flags(flags).forbids_writes())
+    }
+
+    /// The restrictions that are left for its calls. One with flags is refused as a whole, or not at all.
+    pub fn admit(self, restrictions: Restrictions) -> Result<Restrictions, ReplyError> {
+        let Some(flags) = self.flags else { return Ok(restrictions) };
+        if self.may_write() {
+            let allows_oom = Flags(flags).names().any(|name| name == "allow-oom");
+            restrictions::admit_write(restrictions, !allows_oom)?;
+        }
+        Ok(Restrictions::default())
     }
 
     pub fn may_write(self) -> bool {

@@ -10,7 +10,7 @@ use crate::commands;
 use crate::config::matching;
 use crate::config::redis::setting;
 use crate::config::value::{Bytes as Size, Value};
-use crate::server::Server;
+use crate::server::{Server, restrictions};
 
 /// CONFIG GET.
 pub fn get(server: &Server, patterns: &[Bytes]) -> Reply {
@@ -88,6 +88,7 @@ async fn set_here(server: &Server, pairs: &[(Bytes, Bytes)]) -> Result<(), Reply
     pairs.iter().try_for_each(|(name, value)| check_password(server, name, value))?;
     server.config.set(&pairs).map_err(|error| ReplyError::Raw(error.to_string()))?;
     server.replica.load().consensus.keep_log_bytes(server.config.now().raft.log_keep_bytes.0);
+    restrictions::update(server);
     server.slowlog.follow(&server.config);
     server.telemetry.spikes.set_threshold(server.config.now().log.spike_threshold_ms.0);
     server.observers.tracking.evict().await;

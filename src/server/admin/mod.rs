@@ -43,8 +43,8 @@ use crate::commands::verbs::AdminVerb;
 pub use acl_file::FirstUsers;
 pub use blocked::{Blocked, Unblock, Waiting, unblocked};
 pub use memory::MemoryMarks;
-pub use scripts::RunningScripts;
 pub use persistence::{Saves, save_at_points};
+pub use scripts::RunningScripts;
 pub use slowlog::{SlowLog, redacted};
 
 /// Carries out what `client` asks of the node.

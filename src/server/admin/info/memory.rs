@@ -13,9 +13,11 @@ pub(super) fn fields(facts: &Facts<'_>) -> Vec<Field> {
     let mut fields = used(&usage);
     fields.extend(machine(process::machine_bytes()));
     fields.extend(scripts(facts));
+    let data_bytes_max = facts.server.config.now().storage.data_bytes_max.0;
     fields.extend([
-        field("maxmemory", 0),
-        field("maxmemory_human", "0B"),
+        field("data_bytes", facts.replica.current.load().stats().data_bytes()),
+        field("maxmemory", data_bytes_max),
+        field("maxmemory_human", human(data_bytes_max)),
         field("maxmemory_policy", facts.server.config.now().storage.eviction_policy.text()),
     ]);
     fields.extend(fragmentation(&usage));
@@ -64,7 +66,7 @@ fn budget(config: &Live) -> [Field; 6] {
         field("memory_limit_source", memory.map_or("unknown", |memory| memory.source.as_str())),
         field("memory_for_data", config.data_bytes()),
         field("memory_for_log", settings.raft.log_cache_bytes.0),
-        field("memory_for_clients", settings.limits.clients_bytes_max.0),
+        field("memory_for_clients", config.clients_bytes_max()),
         field("memory_for_waiting_writes", settings.limits.pending_bytes_max.0),
     ]
 }

@@ -1,0 +1,65 @@
+//! Brings the data back below `storage.data_bytes_max`: by compaction, and then by eviction if the policy allows it.
+//!
+//! Files shrink only when they are compacted, so to evict until they are small enough would delete too much.
+//!
+//! Invariants
+//! * Keys are evicted only by the size that files have just after a compaction, and once for each; not while
+//!   a long read may keep deleted rows in them.
+//! * Compactions take at most half of the time, and about a hundredth while nothing changes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use storage::Stats;
+use tokio::time::sleep;
+
+use super::evict::{Cursors, evict_down_to};
+use crate::clock::now;
+use crate::server::Server;
+
+const PERIOD: Duration = Duration::from_millis(100);
+/// Eviction aims at this part of the limit, so that the next compaction is not due at once.
+const TARGET: f64 = 0.8;
+
+/// Reclaims for as long as the node runs.
+pub(super) async fn run(server: Arc<Server>) {
+    let (mut cursors, mut tried) = (Cursors::new(), None);
+    let mut retry = now();
+    loop {
+        sleep(PERIOD).await;
+        let config = server.config.config();
+        let max = config.storage.data_bytes_max.0;
+        if max == 0 || server.pause.holds(true) || stats(&server).data_bytes() <= max {
+            continue;
+        }
+        let leads = server.replica.load().consensus.status().is_leader();
+        let changes = server.telemetry.counters.keyspace_changes.get();
+        let situation = (max, config.storage.eviction_policy, changes);
+        if leads && (tried.replace(situation) != Some(situation) || now() >= retry) {
+            let begun = now();
+            reclaim(&server, &mut cursors).await;
+            retry = now() + 100 * begun.elapsed();
+            sleep(begun.elapsed()).await;
+        }
+    }
+}
+
+async fn reclaim(server: &Server, cursors: &mut Cursors) {
+    // Keys that go meanwhile may still be in the files, and most of those that come are not yet.
+    let keys = server.replica.load().key_count();
+    let is_exact = server.long.running().iter().all(|(_, time)| *time < PERIOD);
+    server.replica.load().current.load().compact_soon();
+    while stats(server).is_compacting {
+        sleep(PERIOD).await;
+    }
+    let bytes = stats(server).live_file_bytes;
+    evict_down_to(server, cursors, |config| {
+        let part = TARGET * config.storage.data_bytes_max.0 as f64 / bytes as f64;
+        (is_exact && part > 0.0 && part < 1.0).then_some((part * keys as f64) as u64)
+    })
+    .await;
+}
+
+fn stats(server: &Server) -> Stats {
+    server.replica.load().current.load().stats()
+}
