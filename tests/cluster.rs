@@ -17,6 +17,8 @@ mod join;
 mod load;
 #[path = "cluster/members.rs"]
 mod members;
+#[path = "cluster/migrate.rs"]
+mod migrate;
 mod missing;
 #[path = "cluster/modules.rs"]
 mod modules;

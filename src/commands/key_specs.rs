@@ -3,6 +3,8 @@
 //! Routing, WATCH, ACL, `COMMAND GETKEYS` and cluster clients all read the same specifications,
 //! which have Redis's form: where to begin, and how to go on from there.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 
 /// What a command does with a key, as Redis's key specifications put it.
@@ -131,6 +133,8 @@ pub enum Find {
     FirstHalf,
     /// There is one at most; clients cannot tell where, but this function can.
     One(fn(&[Bytes]) -> Option<usize>),
+    /// The same of a run of them.
+    Run(fn(&[Bytes]) -> Range<usize>),
     /// They may be any keys. The function tells what in a request reaches them, if anything does.
     Unnamed(fn(&[Bytes]) -> Option<&'static str>),
 }
@@ -190,6 +194,10 @@ impl KeySpec {
             }
             Find::FirstHalf => (begin, begin.midpoint(words), 1),
             Find::One(find) => find(request).map_or((words, words, 1), |at| (at, at + 1, 1)),
+            Find::Run(find) => {
+                let Range { start, end } = find(request);
+                (start, end.min(words), 1)
+            }
             Find::Unnamed(_) => (words, words, 1),
         }
     }
@@ -317,6 +325,8 @@ pub const SORT: Keys = Keys(&[
     NAMED,
     KeySpec::new(REPLACES, Begin::Unknown, Find::One(|it| values_of("STORE", it, 2).last())),
 ]);
+/// The third argument, or all those after KEYS, taken.
+pub const MIGRATE: Keys = Keys(&[KeySpec::new(TAKES, Begin::Unknown, Find::Run(migrated))]);
 /// Any keys, read if the request asks for their values.
 pub const READ_RANGE: Keys = Keys(&[KeySpec::new(
     READS,
@@ -332,6 +342,10 @@ pub const REMOVE_MATCHING: Keys =
 /// Keys whose names follow from what other keys hold.
 const NAMED: KeySpec = KeySpec::new(READS, Begin::Unknown, Find::Unnamed(looked_up_by_sort));
 
+fn migrated(request: &[Bytes]) -> Range<usize> {
+    values_of("KEYS", request, 6).next().map_or(3..4, |first| first..request.len())
+}
+
 /// The option by which a SORT looks up other keys.
 fn looked_up_by_sort(request: &[Bytes]) -> Option<&'static str> {
     let has_pattern = |option| values_of(option, request, 2).any(|at| request[at].contains(&b'*'));
@@ -343,8 +357,16 @@ fn looked_up_by_sort(request: &[Bytes]) -> Option<&'static str> {
 /// that looks like an option must not be taken for one.
 fn values_of(option: &str, request: &[Bytes], from: usize) -> impl Iterator<Item = usize> {
     /// The options whose values may be any text, and how many they have.
-    const TEXTS: [(&str, usize); 6] =
-        [("BY", 1), ("GET", 1), ("GROUP", 2), ("LIMIT", 2), ("STORE", 1), ("STOREDIST", 1)];
+    const TEXTS: [(&str, usize); 8] = [
+        ("AUTH", 1),
+        ("AUTH2", 2),
+        ("BY", 1),
+        ("GET", 1),
+        ("GROUP", 2),
+        ("LIMIT", 2),
+        ("STORE", 1),
+        ("STOREDIST", 1),
+    ];
     let is = move |at: usize, word: &str| {
         request.get(at).is_some_and(|it| it.eq_ignore_ascii_case(word.as_bytes()))
     };

@@ -68,6 +68,7 @@ pub use errors::{Error, Result};
 pub use events::{Event, events};
 pub use hints::{Category, Group, Hints};
 pub use key_specs::{KeyFlags, KeySpec, Keys};
+pub use keys::Migration;
 pub use lookups::lookups;
 pub use modules::Module;
 pub use pika::PikaVerb;

@@ -226,6 +226,8 @@ pub enum AdminVerb {
     BgSave,
     /// BGREWRITEAOF
     BgRewriteAof,
+    /// MIGRATE
+    Migrate(Box<super::Migration>),
     /// Stop this node.
     Shutdown(Shutdown),
     /// The last slow requests.

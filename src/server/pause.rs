@@ -99,7 +99,7 @@ impl Server {
             Plan::Read(query) | Plan::Block(query, _) => writes(query.command, &query.request),
             Plan::Write(command, item) => item.requests.iter().any(|it| writes(command, &it.args)),
             Plan::Exec(exec) => exec.requests().any(|(command, request)| writes(command, request)),
-            plan => matches!(plan, Plan::Admin(AdminVerb::Publish { .. })),
+            plan => matches!(plan, Plan::Admin(AdminVerb::Publish { .. } | AdminVerb::Migrate(_))),
         }
     }
 }

@@ -114,7 +114,7 @@ fn find_keys(find: Find) -> Reply {
                 ("keystep", Reply::Integer(1)),
             ]),
         ),
-        Find::One(_) | Find::Unnamed(_) => typed("unknown", map([])),
+        Find::One(_) | Find::Run(_) | Find::Unnamed(_) => typed("unknown", map([])),
     }
 }
 

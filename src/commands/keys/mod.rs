@@ -14,6 +14,7 @@ mod expire;
 mod flush;
 mod iterate;
 mod memory;
+mod migrate;
 mod object;
 mod rdb;
 mod rename;
@@ -35,6 +36,7 @@ use flush::{FlushAll, FlushDb, SwapDb};
 use iterate::{Keys, RandomKey};
 pub(super) use iterate::{SCAN_COUNT, Scan, cursor};
 use memory::MemoryUsage;
+pub use migrate::Migration;
 use object::{Encoding, Frequency, IdleTime, ReferenceCount};
 use rename::{Rename, RenameNx};
 use restore::Restore;
@@ -140,6 +142,19 @@ pub(super) static TABLE: &[Command] = &Command::family(
             "Returns every key that matches a pattern.",
             "pattern:pattern",
         ),
+        Command::admin("migrate", at_least(6), migrate::parse)
+            .with_keys(key_specs::MIGRATE)
+            .no_script()
+            .no_multi()
+            .also(&[Category::Write, Category::Dangerous])
+            .tips(CHANGES)
+            .docs(
+                "2.6.0",
+                "O(N) where N is the size of the values",
+                "Moves keys to another server.",
+                "host port:integer key destination-db:integer timeout:integer [COPY] [REPLACE] \
+                 [AUTH password | AUTH2 username password] [KEYS key...]",
+            ),
         Command::write::<Move>("move", exactly(3), key_specs::EDIT).fast().docs(
             "1.0.0",
             "O(1)",

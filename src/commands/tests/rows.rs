@@ -36,8 +36,9 @@ fn writes_have_keys_or_concern_whole_databases() {
         let whole = ["flushall", "flushdb", "swapdb", "talus.evict", "talus.limits", "talus.sweep"];
         assert!(whole.contains(&row.name) || row.group == Group::Scripting, "{}", row.name);
     }
-    // That one has the server write for it.
-    for row in every_row().filter(|row| !row.is_write() && row.name != "pkpatternmatchdel") {
+    // These have the server write for them.
+    let by_server = ["migrate", "pkpatternmatchdel"];
+    for row in every_row().filter(|row| !row.is_write() && !by_server.contains(&row.name)) {
         let reads = row.keys.0.iter().all(|spec| spec.flags.is_read() || !spec.flags.is_key());
         assert!(reads, "{}", row.name);
     }

@@ -21,6 +21,7 @@ mod info;
 mod latency;
 mod members;
 mod memory;
+mod migrate;
 mod persistence;
 mod pika;
 mod place;
@@ -66,6 +67,7 @@ pub async fn carry_out(server: &Arc<Server>, client: &Arc<Client>, verb: AdminVe
         Verb::Tracking(verb) => tracking::carry_out(server, client, verb),
         Verb::Monitor => monitor::monitor(server, client).await,
         Verb::Debug(verb) => debug::debug(server, client, verb).await,
+        Verb::Migrate(migration) => migrate::migrate(server, client, &migration).await.into(),
         Verb::Role => replication::role(server),
         Verb::ReplicaOf { host, port } => replication::replica_of(server, host, port).await,
         Verb::ReplicaOfNoOne => replication::replica_of_no_one(server).await,

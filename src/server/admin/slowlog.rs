@@ -176,7 +176,7 @@ fn shown_word(request: &[Bytes], at: usize) -> Bytes {
     cut.into()
 }
 
-/// Passwords: of AUTH, of HELLO … AUTH, of ACL SETUSER, of CONFIG SET.
+/// Passwords: of AUTH, of HELLO … AUTH, of MIGRATE, of ACL SETUSER, of CONFIG SET.
 fn is_secret(request: &[Bytes], at: usize) -> bool {
     let word = |at: usize| request.get(at).map(Bytes::as_ref).unwrap_or_default();
     let is = |at: usize, text: &str| word(at).eq_ignore_ascii_case(text.as_bytes());
@@ -186,6 +186,9 @@ fn is_secret(request: &[Bytes], at: usize) -> bool {
     }
     if is(0, "acl") {
         return is(1, "setuser") && at > 1;
+    }
+    if is(0, "migrate") {
+        return at > 6 && (follows_auth(1) || is(at - 1, "auth2") || is(at - 2, "auth2"));
     }
     if is(0, "hello") {
         return follows_auth(1) || follows_auth(2);

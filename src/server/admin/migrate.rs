@@ -1,0 +1,174 @@
+//! MIGRATE: DUMP here, RESTORE there, DEL here.
+//!
+//! Redis serves nobody meanwhile. Here others go on, so a key may change while it is on its way.
+//!
+//! Invariants
+//! * A key is deleted only after the target has acknowledged it, and only in the version that was sent.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use proto::log::v1::{Item, Request, Watch};
+use resp::{Reply, ReplyError, encode_request};
+use storage::View;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
+
+use crate::commands::{self, Migration};
+use crate::server::{Client, Server, long_reads, no_room, reads};
+
+/// No target is waited for longer, whatever was asked for.
+const TIMEOUT_MAX: Duration = Duration::from_secs(600);
+/// Of a reply of the target, which is a status or an error.
+const LINE_BYTES_MAX: u64 = 1024;
+/// The target must take so much within the timeout.
+const PIECE_BYTES: usize = 64 << 10;
+
+/// A key as it is sent.
+struct Dumped {
+    watch: Watch,
+    /// 0 is for ever.
+    ttl_ms: i64,
+    payload: Bytes,
+}
+
+/// MIGRATE. As in Redis, the keys that the target takes are moved even if it refuses others.
+pub async fn migrate(
+    server: &Arc<Server>,
+    client: &Client,
+    migration: &Migration,
+) -> Result<Reply, ReplyError> {
+    let replica = server.replica.load_full();
+    reads::barrier(&replica).await?;
+    let user = server.recheck(client, &migration.request)?.revision;
+    let (db, keys, shared) = (client.db(), migration.keys.clone(), Arc::clone(server));
+    let dumped = long_reads::on_snapshot(server, &replica, "migrate", move |view, _| {
+        view.select(db);
+        let keys = BTreeSet::from_iter(keys);
+        let all = keys.into_iter().filter_map(|key| dump(&shared, view, key).transpose());
+        all.collect::<commands::Result<Vec<_>>>().map_err(reads::refusal)
+    });
+    let dumped = dumped.await?;
+    if dumped.is_empty() {
+        return Ok(Reply::simple("NOKEY"));
+    }
+    let mut target = Target::connect(migration).await?;
+    let (mut outcome, mut deletions) = (Ok(()), Vec::new());
+    for key in dumped {
+        match target.ask(&key.restore(migration.replaces)).await? {
+            Ok(()) => deletions.push(deletion(key.watch, user)),
+            Err(refusal) => outcome = outcome.and(Err(refusal)),
+        }
+    }
+    if !migration.copies && !deletions.is_empty() {
+        server.pause.wait(true).await;
+        replica.write(&deletions).await.into_iter().try_for_each(check_deleted)?;
+    }
+    outcome.map(|()| Reply::OK)
+}
+
+/// None if the key is not there.
+fn dump(server: &Server, view: &mut View<'_>, key: Bytes) -> commands::Result<Option<Dumped>> {
+    if server.budget.is_exhausted() {
+        return Err(no_room().into());
+    }
+    let mut ask =
+        |name: &'static str| commands::read_in_transaction(view, &[name.into(), key.clone()], 0);
+    let (Reply::Bulk(payload), Reply::Integer(ttl_ms)) = (ask("DUMP")?, ask("PTTL")?) else {
+        return Ok(None);
+    };
+    Ok(Some(Dumped {
+        watch: Watch { db: view.db(), version: view.version(&key)?, key },
+        ttl_ms: if ttl_ms < 0 { 0 } else { ttl_ms.max(1) },
+        payload: server.budget.charge_until_dropped(payload),
+    }))
+}
+
+impl Dumped {
+    fn restore(&self, replaces: bool) -> Vec<Bytes> {
+        let (key, ttl) = (self.watch.key.clone(), self.ttl_ms.to_string());
+        let mut request = vec!["RESTORE".into(), key, ttl.into(), self.payload.clone()];
+        request.extend(replaces.then(|| Bytes::from("REPLACE")));
+        request
+    }
+}
+
+fn deletion(watch: Watch, user: u64) -> Item {
+    let requests = vec![Request { args: vec!["DEL".into(), watch.key.clone()] }];
+    Item {
+        db: watch.db,
+        transaction: true,
+        watches: vec![watch],
+        requests,
+        user,
+        ..Item::default()
+    }
+}
+
+fn check_deleted(reply: Reply) -> Result<(), ReplyError> {
+    match reply {
+        Reply::Array(_) => Ok(()),
+        Reply::Error(error) => Err(error),
+        _ => Err(ReplyError::Raw(
+            "TRYAGAIN a key has changed meanwhile: it stays here, and the target has an older value".into(),
+        )),
+    }
+}
+
+/// The server that gets the keys.
+struct Target {
+    stream: BufReader<TcpStream>,
+    timeout: Duration,
+}
+
+impl Target {
+    /// Logs in, and selects the database.
+    async fn connect(migration: &Migration) -> Result<Self, ReplyError> {
+        let timeout = Duration::from_millis(migration.timeout_ms).min(TIMEOUT_MAX);
+        let connecting = async {
+            let stream = TcpStream::connect((migration.host.as_str(), migration.port)).await?;
+            stream.set_nodelay(true).map(|()| BufReader::new(stream))
+        };
+        let stream = within(timeout, "connecting", connecting).await?;
+        let mut target = Self { stream, timeout };
+        if !migration.login.is_empty() {
+            target.ask(&[&["AUTH".into()], &migration.login[..]].concat()).await??;
+        }
+        target.ask(&["SELECT".into(), migration.db.to_string().into()]).await??;
+        Ok(target)
+    }
+
+    /// Whether it has agreed to a request. After the outer error nothing more can be asked.
+    async fn ask(&mut self, request: &[Bytes]) -> Result<Result<(), ReplyError>, ReplyError> {
+        let mut encoded = BytesMut::new();
+        encode_request(request, &mut encoded);
+        for piece in encoded.chunks(PIECE_BYTES) {
+            within(self.timeout, "writing", self.stream.write_all(piece)).await?;
+        }
+        let (mut input, mut line) = ((&mut self.stream).take(LINE_BYTES_MAX), String::new());
+        within(self.timeout, "reading", input.read_line(&mut line)).await?;
+        match line.strip_suffix("\r\n").and_then(|line| line.split_at_checked(1)) {
+            Some(("+", "OK")) => Ok(Ok(())),
+            Some(("-", error)) => {
+                Ok(Err(ReplyError::Raw(format!("ERR Target instance replied with error: {error}"))))
+            }
+            _ => Err(io_error("reading")),
+        }
+    }
+}
+
+async fn within<T>(
+    timeout: Duration,
+    doing: &str,
+    work: impl Future<Output = io::Result<T>>,
+) -> Result<T, ReplyError> {
+    let done = tokio::time::timeout(timeout, work).await;
+    done.ok().and_then(Result::ok).ok_or_else(|| io_error(doing))
+}
+
+fn io_error(doing: &str) -> ReplyError {
+    ReplyError::Raw(format!("IOERR error or timeout {doing} to target instance"))
+}

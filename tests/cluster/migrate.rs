@@ -1,0 +1,41 @@
+//! MIGRATE between two clusters: a key leaves only when the target has all of it.
+
+use resp::Reply;
+
+use crate::processes::{Cluster, Node};
+
+fn migrate(from: &Node, to: &Node, rest: &str) -> String {
+    let request = format!("MIGRATE 127.0.0.1 {} {rest}", to.port);
+    match from.ask(&Vec::from_iter(request.split(' '))) {
+        Reply::Error(error) => error.to_string(),
+        reply if reply == Reply::OK => "OK".into(),
+        reply => panic!("{reply:?}"),
+    }
+}
+
+#[test]
+fn keys_move_unless_they_are_refused_or_change_on_their_way() {
+    let (source, target) = (Cluster::start(2), Cluster::start(1));
+    let (from, to) = (&source.nodes[1], &target.nodes[0]);
+    from.ask(&["SET", "a", "new"]);
+    from.ask(&["SET", "b", "new", "EX", "1000"]);
+    to.ask(&["SET", "a", "old"]);
+    to.ask(&["ACL", "SETUSER", "mover", "on", ">secret", "~*", "+@all"]);
+    assert!(migrate(from, to, "b 0 9000 AUTH2 mover wrong").contains("WRONGPASS"));
+    assert!(migrate(from, to, " 0 9000 AUTH2 mover secret KEYS a b b c").contains("BUSYKEY"));
+    assert_eq!(from.ask(&["GET", "b"]), Reply::Null);
+    assert!(matches!(to.ask(&["TTL", "b"]), Reply::Integer(900..=1000)));
+    assert_eq!(migrate(from, to, "a 0 9000 COPY REPLACE"), "OK");
+    assert_eq!(to.ask(&["GET", "a"]), Reply::bulk("new"));
+
+    to.ask(&["CLIENT", "PAUSE", "60000", "WRITE"]);
+    std::thread::scope(|scope| {
+        let migration = scope.spawn(|| migrate(from, to, "a 0 9000 REPLACE"));
+        target.wait_for("the key on its way", |_| to.number("blocked_clients") == 1);
+        assert!(migrate(from, to, "a 0 50 REPLACE").starts_with("IOERR"));
+        from.ask(&["APPEND", "a", "er"]);
+        to.ask(&["CLIENT", "UNPAUSE"]);
+        assert!(migration.join().unwrap().starts_with("TRYAGAIN"));
+    });
+    assert_eq!(from.ask(&["GET", "a"]), Reply::bulk("newer"));
+}
