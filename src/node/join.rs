@@ -230,11 +230,12 @@ pub(super) async fn become_voter(server: Arc<Server>) {
         let replica = server.replica.load_full();
         let me = replica.identity.node;
         let status = replica.consensus.status();
-        if !replica.is_joining() || status.voters.contains(&me) {
+        // Whatever the refusal, it asks again. Success is noted at once, or it would undo a demotion that follows.
+        if !replica.is_joining()
+            || status.voters.contains(&me)
+            || super::service::ask_leader(&replica, &Action::Promote { id: me }).await.is_ok()
+        {
             replica.joined();
-        } else {
-            // Whatever the refusal: it asks again.
-            let _ = super::service::ask_leader(&replica, &Action::Promote { id: me }).await;
         }
         drop(replica);
         tokio::time::sleep(Duration::from_millis(500)).await;
