@@ -298,6 +298,8 @@ impl<S: StateMachine> Inner<S> {
     async fn transfer(&self, to: Option<NodeId>) -> Result<NodeId> {
         let term = self.leading()?.current_term;
         let asked = Instant::now();
+        // This asks all members now, so that their answers need not wait for the next heartbeat.
+        self.established().await?;
         let successor = |metrics: &Metrics<S>| {
             let answering = self.heard_within(metrics, asked.elapsed());
             let to = to.map_or_else(|| self.best_successor(metrics, &answering), Ok)?;
@@ -396,11 +398,12 @@ impl<S: StateMachine> Inner<S> {
         limit: Duration,
         check: impl Fn(&Metrics<S>) -> Result<T>,
     ) -> Result<T> {
-        let deadline = Instant::now() + limit;
+        let (deadline, mut pause) = (Instant::now() + limit, Duration::from_millis(1));
         loop {
             match check(&self.leading()?) {
                 Err(refusal) if refusal.may_pass() && Instant::now() < deadline => {
-                    sleep(Duration::from_millis(20)).await;
+                    sleep(pause).await;
+                    pause = (2 * pause).min(Duration::from_millis(20));
                 }
                 checked => return checked,
             }
