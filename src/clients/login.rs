@@ -38,12 +38,16 @@ impl Login {
         self.is_confirmed.store(true, Ordering::Relaxed);
     }
 
+    /// Whether it does.
+    pub fn is_confirmed(&self) -> bool {
+        self.is_confirmed.load(Ordering::Relaxed)
+    }
+
     /// What its user has become; none if the login has ended.
     pub fn user_among<'u>(&self, users: &'u Users) -> Option<&'u Arc<User>> {
         let Some(old) = self.user.lock().clone() else { return Some(users.default_user()) };
         let new = users.get(&old.name).filter(|new| new.id == old.id)?;
-        let is_confirmed = self.is_confirmed.load(Ordering::Relaxed);
-        (is_confirmed || new.credentials.include(&old.credentials)).then_some(new)
+        (self.is_confirmed() || new.credentials.include(&old.credentials)).then_some(new)
     }
 
     /// Goes on with what its user is in a generation.

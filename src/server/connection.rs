@@ -17,7 +17,7 @@ use super::pace::Pace;
 use super::wire::Wire;
 use super::{Client, Server, admin, monitor, no_room, now, reads};
 use crate::commands::{self, AdminVerb, Command};
-use crate::session::{Plan, Query, Session, bytes_of};
+use crate::session::{Ending, Plan, Query, Session, bytes_of};
 use crate::threads::Place;
 
 /// A client's connection.
@@ -251,15 +251,20 @@ impl Connection {
         if is_http(&request) {
             return self.refuse_http().await;
         }
-        let plan = self.plan(request).await?;
+        let mut plan = self.plan(request).await?;
         self.decoder.set_authenticated(self.session.is_authenticated());
-        let finished = self.session.take_finished();
+        let mut finished = self.session.take_finished();
         let mut begun = finished.as_ref().map(|finished| finished.begun.unwrap_or_else(now));
         if let Some(begun) = begun.as_mut().filter(|_| !matches!(self.run, Run::Empty)) {
             // The time of the run before it is not its own.
             let planned = now();
             self.flush_as(protocol).await?;
             *begun += planned.elapsed();
+        }
+        if let Some(finished) = &mut finished
+            && !self.server.recheck_plan(&self.client, &finished.request, &mut plan).await
+        {
+            finished.ending = Ending::Rejected;
         }
         let is_heard = self.session.takes_reply();
         if is_heard != self.wire.is_heard || protocol != self.session.protocol() {

@@ -209,7 +209,9 @@ async fn answer_locals(
         coop::consume_budget().await;
         server.before_login(client, step.command, &step.request).await;
         let begun = now();
-        replies.push(match session.plan_local(step, &**server) {
+        let mut plan = session.plan_local(step, &**server);
+        server.recheck_plan(client, &step.request, &mut plan).await;
+        replies.push(match plan {
             Plan::Reply(reply) => reply,
             Plan::Admin(AdminVerb::Monitor) => Reply::Error(ReplyError::Raw(
                 "ERR MONITOR isn't allowed for DENY BLOCKING client".into(),

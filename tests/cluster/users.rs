@@ -237,3 +237,36 @@ fn a_node_that_waits_for_the_users_of_its_cluster_is_not_open() {
     assert_error(ask(stranger, "CONFIG GET masterauth"), "LOADING");
     assert_error(node.ask(&["MONITOR"]), "LOADING");
 }
+
+#[test]
+fn a_node_without_quorum_can_only_be_looked_at_and_shut_down() {
+    let mut cluster = Cluster::start_with(2, &["--set=raft.read_timeout_ms=500"]);
+    cluster.nodes[1].kill();
+    let node = &cluster.nodes[0];
+    let lines = ["CONFIG GET *", "MONITOR", "SLOWLOG GET", "SUBSCRIBE c", "PUBLISH c m"];
+    let mut clients = lines.map(|_| node.client().unwrap());
+    clients.iter_mut().zip(lines).for_each(|(client, line)| send(client, &[line]));
+    clients.iter_mut().for_each(|client| assert_error(client.receive().unwrap(), "CLUSTERDOWN"));
+    let operator = &mut clients[0];
+    for line in ["INFO", "ROLE", "CLIENT LIST", "MULTI", "CONFIG GET *"] {
+        assert!(!ask(operator, line).is_error(), "{line}");
+    }
+    assert!(format!("{:?}", ask(operator, "EXEC")).contains("CLUSTERDOWN"));
+    send(operator, &["SHUTDOWN"]);
+    cluster.wait_for("its end", |_| node.log().contains("SHUTDOWN"));
+}
+
+#[test]
+fn a_node_that_has_restarted_is_not_open_by_the_users_that_it_had() {
+    let mut cluster = Cluster::start(1);
+    cluster.join(&["--replica"]);
+    cluster.await_health();
+    cluster.nodes[1].kill();
+    set_user(&mut cluster.nodes[0].client().unwrap(), "default -config");
+    cluster.nodes[0].freeze();
+    cluster.nodes[1].restart();
+    let client = &mut cluster.nodes[1].client().unwrap();
+    send(client, &["CONFIG GET masterauth"]);
+    cluster.nodes[0].thaw();
+    assert!(client.receive().unwrap().is_error());
+}

@@ -58,13 +58,18 @@ impl Server {
         command: &'static Command,
         request: &[Bytes],
     ) -> bool {
-        let replica = self.replica.load_full();
         let Some(name) = logs_in_as(command, request) else {
-            return replica.consensus.reads_are_local();
+            return self.replica.load().consensus.reads_are_local();
         };
         if let Some(delay) = self.access().throttle.delay(client.address().ip(), &name) {
             tokio::time::sleep(delay).await;
         }
+        self.try_to_catch_up().await
+    }
+
+    /// Waits a moment for the latest users. Returns whether this node has them.
+    pub(super) async fn try_to_catch_up(&self) -> bool {
+        let replica = self.replica.load_full();
         matches!(timeout(CATCH_UP_MAX, reads::barrier(&replica)).await, Ok(Ok(())))
     }
 }

@@ -1,13 +1,14 @@
 //! Access control at this node: its copy of the users, and what a change of them does to connections.
 //!
 //! Sessions check requests by that copy, which may be behind the cluster. Whoever changes a user waits until the
-//! members that answer have caught up; for the others, see [`recheck`].
+//! members that answer have caught up; for the others, see [`recheck`] and [`freshness`].
 //!
 //! Invariants
 //! * The copy is replaced before the entry that changes it counts as applied: behind a barrier it is up to date.
 //! * A connection is closed when its user is deleted, or may no longer hear what it has subscribed to.
 
 mod denials;
+mod freshness;
 mod login;
 mod recheck;
 mod throttle;

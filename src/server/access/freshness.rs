@@ -1,0 +1,108 @@
+//! How new the users must be that allow a request which touches no data.
+//!
+//! Reads and writes meet the latest users on their way ([`super::recheck`]). What the node answers by itself does not,
+//! and a node that is cut off, or has just restarted, may know permissions that are gone.
+//!
+//! Invariants
+//! * Nobody changes a node or learns its secrets by a permission whose end was acknowledged before the request came,
+//!   but for [`Need::LatestIfReachable`].
+//! * A new verb needs the latest users, until it is listed here.
+
+use bytes::Bytes;
+use resp::{Reply, ReplyError};
+
+use crate::commands::acl::AclVerb;
+use crate::commands::verbs::{AdminVerb, ClusterVerb, TrackingVerb};
+use crate::server::{Client, Server, reads};
+use crate::session::Plan;
+
+/// By which users a request may be allowed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Need {
+    /// Those that this node knows: health checks and statistics wait for nobody.
+    Known,
+    /// The latest ones, or without a quorum the known ones: what an operator needs just then.
+    LatestIfReachable,
+    /// The latest ones.
+    Latest,
+}
+
+impl Need {
+    fn of(plan: &Plan, client: &Client) -> Self {
+        match plan {
+            Plan::Admin(verb) => Self::of_verb(verb, client),
+            Plan::Subscribe(asked) if !asked.ends => Self::once(client),
+            _ => Self::Known,
+        }
+    }
+
+    fn of_verb(verb: &AdminVerb, client: &Client) -> Self {
+        use AdminVerb as Verb;
+        match verb {
+            Verb::Publish { .. } | Verb::PubSub(_) | Verb::Tracking(TrackingVerb::On(_)) => {
+                Self::once(client)
+            }
+            Verb::ClientList { .. } | Verb::Shutdown(_) => Self::LatestIfReachable,
+            // It rescues the data of a cluster that is lost, so it would also steal them.
+            Verb::ReplicaOfNoOne if client.address().ip().to_canonical().is_loopback() => {
+                Self::LatestIfReachable
+            }
+            Verb::Cluster(ClusterVerb::GetKeysInSlot { .. }) => Self::Latest,
+            Verb::Acl(AclVerb::WhoAmI | AclVerb::GenPass(_))
+            | Verb::Cluster(_)
+            | Verb::Info { .. }
+            | Verb::LastSave
+            | Verb::LatencyDoctor
+            | Verb::LatencyGraph(_)
+            | Verb::LatencyHistogram(_)
+            | Verb::LatencyHistory(_)
+            | Verb::LatencyLatest
+            | Verb::MemoryDoctor
+            | Verb::MemoryMallocStats
+            | Verb::MemoryStats
+            | Verb::Role
+            | Verb::SlowlogLen
+            | Verb::TalusMembers
+            | Verb::Time
+            | Verb::Tracking(_)
+            | Verb::Wait { .. }
+            | Verb::WaitAof { .. } => Self::Known,
+            _ => Self::Latest,
+        }
+    }
+
+    /// The latest users once for each login: messages must not wait for a quorum.
+    fn once(client: &Client) -> Self {
+        if client.login.is_confirmed() { Self::Known } else { Self::Latest }
+    }
+}
+
+impl Server {
+    /// Turns the plan of a request into a refusal, unless users that are new enough allow it. Returns whether they do.
+    pub(in crate::server) async fn recheck_plan(
+        &self,
+        client: &Client,
+        request: &[Bytes],
+        plan: &mut Plan,
+    ) -> bool {
+        let checked = match Need::of(plan, client) {
+            Need::Known => Ok(()),
+            need => Box::pin(self.recheck_by(need, client, request)).await,
+        };
+        checked.map_err(|error| *plan = Plan::Reply(Reply::Error(error))).is_ok()
+    }
+
+    async fn recheck_by(
+        &self,
+        need: Need,
+        client: &Client,
+        request: &[Bytes],
+    ) -> Result<(), ReplyError> {
+        if need == Need::Latest {
+            reads::barrier(&self.replica.load_full()).await?;
+        } else if !self.try_to_catch_up().await {
+            return Ok(());
+        }
+        self.recheck(client, request).map(drop)
+    }
+}
