@@ -31,6 +31,11 @@ fn assert_error(reply: Reply, part: &str) {
     assert!(matches!(&reply, Reply::Error(it) if it.to_string().contains(part)), "{reply:?}");
 }
 
+#[track_caller]
+fn assert_closed(client: &mut Client) {
+    assert_eq!(client.receive().unwrap_err().kind(), std::io::ErrorKind::UnexpectedEof);
+}
+
 #[test]
 fn a_change_at_one_node_holds_at_once_at_another() {
     let cluster = Cluster::start(3);
@@ -269,4 +274,19 @@ fn a_node_that_has_restarted_is_not_open_by_the_users_that_it_had() {
     send(client, &["CONFIG GET masterauth"]);
     cluster.nodes[0].thaw();
     assert!(client.receive().unwrap().is_error());
+}
+
+#[test]
+fn a_monitor_ends_with_its_permission_or_the_quorum() {
+    let mut cluster = Cluster::start_with(2, &["--set=raft.read_timeout_ms=1000"]);
+    let admin = &mut cluster.nodes[0].client().unwrap();
+    set_user(admin, "u on >geheim +@all");
+    let [mut revoked, mut other] = ["u", "default"].map(|user| log_in(&cluster.nodes[1], user));
+    assert_eq!([&mut revoked, &mut other].map(|it| ask(it, "MONITOR")), [Reply::OK; 2]);
+    set_user(admin, "u -monitor");
+    ask(admin, "ECHO secret");
+    assert_closed(&mut revoked);
+    assert!(format!("{:?}", other.receive()).contains("secret"));
+    cluster.nodes[0].kill();
+    assert_closed(&mut other);
 }

@@ -8,7 +8,7 @@ use super::denial::Denial;
 use super::rule::{Defaults, RuleError, join_selectors, one_word};
 use super::selector::Selector;
 use crate::commands::verbs::Topic;
-use crate::commands::{Command, Group};
+use crate::commands::{Command, Group, lookup};
 
 /// The user that a new connection has.
 pub const DEFAULT_USER: &[u8] = b"default";
@@ -132,6 +132,11 @@ impl User {
     /// Whether it may keep a subscription.
     pub fn may_hear(&self, topic: Topic, name: &[u8]) -> bool {
         self.all_selectors().any(|selector| selector.allows_channel(topic, name))
+    }
+
+    /// Whether it may stay a monitor.
+    pub fn may_monitor(&self) -> bool {
+        lookup(b"monitor").is_some_and(|row| self.check(row, &[row.name.into()]).is_ok())
     }
 
     fn all_selectors(&self) -> impl Iterator<Item = &Selector> {

@@ -5,7 +5,7 @@
 //!
 //! Invariants
 //! * The copy is replaced before the entry that changes it counts as applied: behind a barrier it is up to date.
-//! * A connection is closed when its user is deleted, or may no longer hear what it has subscribed to.
+//! * A connection is closed when its user is deleted, or may no longer monitor, or hear what it has subscribed to.
 
 mod denials;
 mod freshness;
@@ -153,7 +153,8 @@ impl Server {
             Arc::ptr_eq(new, &old)
                 || self.pubsub.has_only(client, |topic, name| new.may_hear(topic, name))
         };
-        let user = client.login.user_among(&users).filter(may_stay).cloned();
+        let may_watch = |new: &&Arc<User>| !client.is_monitor() || new.may_monitor();
+        let user = client.login.user_among(&users).filter(may_stay).filter(may_watch).cloned();
         if user.is_none() && !client.login.is_unused() {
             client.kill();
         }

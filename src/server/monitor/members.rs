@@ -20,8 +20,8 @@ use tonic::Status;
 use tonic::transport::Channel;
 
 use crate::clients::Mailbox;
-use crate::server::Server;
 use crate::server::limits::WRITE_BYTES;
+use crate::server::{Server, reads};
 use crate::threads::Place;
 
 /// How often streams are looked after, and how long a member is waited for.
@@ -54,6 +54,15 @@ pub async fn follow_members_for_monitors(server: Arc<Server>) {
     loop {
         tokio::time::sleep(PERIOD).await;
         follow(&server).await;
+        close_monitors_if_cut_off(&server).await;
+    }
+}
+
+/// Without a quorum this node would not hear that their permission has ended.
+async fn close_monitors_if_cut_off(server: &Server) {
+    let monitors = server.observers.monitors.audience.lock().clients.clone();
+    if !monitors.is_empty() && reads::barrier(&server.replica.load_full()).await.is_err() {
+        monitors.iter().for_each(|monitor| monitor.kill());
     }
 }
 

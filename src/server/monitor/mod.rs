@@ -85,6 +85,8 @@ pub async fn monitor(server: &Arc<Server>, client: &Arc<Client>) -> Reply {
             audience.pushes = Some(server.pushes.clone());
             audience.clients.push(Arc::clone(client));
         });
+        // The permission may have gone while there was no monitor yet that could be closed.
+        server.enforce(client);
         members::follow(server).await;
     }
     Reply::OK
