@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 use crate::commands::acl::{User, Users};
 
-/// The login of one connection. Only that connection changes it.
+/// The login of one connection. Only that connection changes it, and a change of cluster.
 #[derive(Default)]
 pub struct Login {
     /// None until its session begins.

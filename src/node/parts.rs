@@ -296,6 +296,7 @@ impl Parts {
         self.close(&old).await;
         let begun = self.data.prepare().and_then(|_| self.data.begin(identity));
         self.replace(server, begun.map_err(|e| e.to_string())).await;
+        server.reset_logins();
         Ok(())
     }
 

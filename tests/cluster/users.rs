@@ -290,3 +290,17 @@ fn a_monitor_ends_with_its_permission_or_the_quorum() {
     cluster.nodes[0].kill();
     assert_closed(&mut other);
 }
+
+#[test]
+fn a_login_does_not_hold_in_the_cluster_that_its_node_joins() {
+    let cluster = Cluster::start(1);
+    let leader = &cluster.nodes[0];
+    leader.ask(&["SET", "k", "secret"]);
+    set_user(&mut leader.client().unwrap(), "default >geheim");
+    let node = &Node::start(cluster.dir(), &["--set=node.peer_password=geheim"]);
+    let stranger = &mut node.client().unwrap();
+    assert_eq!(ask(stranger, &format!("REPLICAOF 127.0.0.1 {}", leader.port)), Reply::OK);
+    assert_closed(stranger);
+    cluster.await_health();
+    assert_eq!(ask(&mut log_in(node, "default"), "GET k"), Reply::bulk("secret"));
+}

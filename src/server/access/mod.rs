@@ -73,6 +73,11 @@ impl Access {
     /// Takes over the users of the keyspace.
     pub fn replace(&self, users: Arc<Users>) {
         self.users.store(users);
+        self.announce();
+    }
+
+    /// Has all logins looked at again.
+    fn announce(&self) {
         self.generation.fetch_add(1, Ordering::AcqRel);
         self.replaced.send_replace(());
     }
@@ -136,6 +141,19 @@ impl Server {
         if reads::barrier(&self.replica.load_full()).await.is_ok() {
             self.enforce_all().await;
         }
+    }
+
+    /// This node has joined another cluster, where its logins prove nothing. Clients of the default user stay as if they
+    /// had told no password.
+    pub fn reset_logins(&self) {
+        let anybody = Arc::new(User::initial());
+        for client in self.clients.all() {
+            if client.login.user().name != anybody.name {
+                client.kill();
+            }
+            client.login.begin(Arc::clone(&anybody));
+        }
+        self.access().announce();
     }
 
     async fn enforce_all(&self) {
