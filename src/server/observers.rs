@@ -55,7 +55,7 @@ impl Observers {
 
 impl Observer for Observers {
     fn applied(&self, store: &Store, touched: Touched, attempts: Vec<Attempt>) {
-        self.tracking.applied(&touched);
+        self.tracking.applied(&touched, &self.access);
         self.waiters.applied(store, &touched, attempts);
         self.telemetry.counters.values_freed_lazily.add(touched.buried);
         self.telemetry.called_by_scripts(touched.calls.counts());

@@ -141,3 +141,17 @@ fn a_transaction_that_turns_tracking_off_and_on_loses_no_key() {
     assert_eq!(cluster.nodes[0].ask(&["SET", "k", "v"]), Reply::OK);
     assert_eq!(hear(&mut client), invalidation(Some("k")));
 }
+
+#[test]
+fn a_broadcast_names_only_keys_that_the_user_may_read() {
+    let cluster = Cluster::start(1);
+    let node = &cluster.nodes[0];
+    let mut client = track(node, &["BCAST"]);
+    node.ask(&["ACL", "SETUSER", "u", "on", "nopass"]);
+    assert_eq!(client.request(&["AUTH", "u", ""]).unwrap(), Reply::OK);
+    for (rule, key) in [("~a", "a"), ("(%R~b)", "b")] {
+        node.ask(&["ACL", "SETUSER", "u", "resetkeys", "%W~c", rule]);
+        node.ask(&["MSET", "a", "1", "b", "1", "c", "1"]);
+        assert_eq!(hear(&mut client), invalidation(Some(key)));
+    }
+}

@@ -152,6 +152,10 @@ impl Selector {
         }
     }
 
+    pub fn allows_reading(&self, key: &[u8]) -> bool {
+        self.keys.iter().any(|(pattern, access)| access & READ != 0 && pattern.matches(key))
+    }
+
     /// The patterns of keys that may be used in this way.
     fn patterns_for(&self, flags: KeyFlags) -> impl Iterator<Item = &Pattern> {
         let read = if flags.reveals() { READ } else { 0 };

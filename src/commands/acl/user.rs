@@ -134,6 +134,11 @@ impl User {
         self.all_selectors().any(|selector| selector.allows_channel(topic, name))
     }
 
+    /// Whether it may read a key, by whichever command.
+    pub fn may_read(&self, key: &[u8]) -> bool {
+        self.all_selectors().any(|selector| selector.allows_reading(key))
+    }
+
     /// Whether it may stay a monitor.
     pub fn may_monitor(&self) -> bool {
         lookup(b"monitor").is_some_and(|row| self.check(row, &[row.name.into()]).is_ok())

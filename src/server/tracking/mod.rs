@@ -12,6 +12,7 @@
 //!   the value that it is about.
 //! * No invalidation is dropped. A key for which there is no room is invalidated, and so are all when this node may
 //!   have missed changes; a client that does not take them is disconnected.
+//! * BCAST names only keys that the user may read when they change.
 
 mod prefixes;
 mod readers;
@@ -28,6 +29,7 @@ use resp::{Reply, ReplyError};
 use storage::{Calls, Touched};
 use tokio::task::coop;
 
+use super::access::Access;
 use super::reads::barrier;
 use super::{Client, Server};
 use crate::commands::Command;
@@ -101,8 +103,8 @@ impl Tracking {
     }
 
     /// Tells of changes that were committed.
-    pub fn applied(&self, touched: &Touched) {
-        self.with_table(|table| table.applied(touched));
+    pub fn applied(&self, touched: &Touched, access: &Access) {
+        self.with_table(|table| table.applied(touched, &access.users()));
     }
 
     /// Tells all clients to drop everything.

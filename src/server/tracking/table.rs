@@ -10,6 +10,7 @@ use storage::{Calls, Change, Touched};
 use super::prefixes::Prefixes;
 use super::readers::Readers;
 use crate::clients::Client;
+use crate::commands::acl::Users;
 use crate::config::Live;
 use crate::server::Pushes;
 
@@ -104,13 +105,13 @@ impl Table {
     }
 
     /// Tells of changes that were committed.
-    pub fn applied(&mut self, touched: &Touched) {
+    pub fn applied(&mut self, touched: &Touched, users: &Users) {
         if !touched.emptied.is_empty() {
             return self.invalidate_all();
         }
         self.remember_script_reads(&touched.calls);
         touched.changes().for_each(|(key, change)| self.invalidate(key, change));
-        self.broadcast(touched);
+        self.broadcast(touched, users);
     }
 
     fn invalidate(&mut self, key: &[u8], change: &Change) {
@@ -129,7 +130,7 @@ impl Table {
     }
 
     /// One message for each prefix, with all of its keys.
-    fn broadcast(&self, touched: &Touched) {
+    fn broadcast(&self, touched: &Touched, users: &Users) {
         let mut by_prefix = BTreeMap::<_, Vec<_>>::new();
         for (key, change) in touched.changes() {
             for prefix in self.prefixes.of(key) {
@@ -138,14 +139,31 @@ impl Table {
         }
         for (prefix, changes) in by_prefix {
             let trackers = self.prefixes.clients(prefix).filter_map(|id| self.trackers.get(id));
-            let (authors, others): (Vec<_>, Vec<_>) =
-                trackers.partition(|it| changes.iter().any(|(_, change)| it.has_made(change)));
-            self.tell_keys(others, changes.iter().map(|(key, _)| *key));
-            for author in authors {
-                let foreign = changes.iter().filter(|(_, change)| !author.has_made(change));
-                self.tell_keys([author], foreign.map(|(key, _)| *key));
+            self.tell_changes(trackers, &changes, users);
+        }
+    }
+
+    /// Tells each client of the changes that others have made to keys that it may read. Those who hear of all share a
+    /// message.
+    fn tell_changes<'a>(
+        &self,
+        trackers: impl Iterator<Item = &'a Tracker>,
+        changes: &[(&[u8], &Change)],
+        users: &Users,
+    ) {
+        let mut told_all = Vec::new();
+        for tracker in trackers {
+            let Some(user) = tracker.client.login.user_among(users) else { continue };
+            let told = changes
+                .iter()
+                .filter(|(key, change)| !tracker.has_made(change) && user.may_read(key));
+            if told.clone().count() == changes.len() {
+                told_all.push(tracker);
+            } else {
+                self.tell_keys([tracker], told.map(|(key, _)| *key));
             }
         }
+        self.tell_keys(told_all, changes.iter().map(|(key, _)| *key));
     }
 
     /// Tells one client of keys.
