@@ -207,9 +207,12 @@ async fn answer_locals(
     session.select(exec.db_after);
     for step in &exec.locals {
         coop::consume_budget().await;
-        server.before_login(client, step.command, &step.request).await;
+        let ready = server.before_login(client, step.command, &step.request).await;
         let begun = now();
-        let mut plan = session.plan_local(step, &**server);
+        let mut plan = match ready {
+            Ok(_turn) => session.plan_local(step, &**server),
+            Err(error) => Plan::Reply(Reply::Error(error)),
+        };
         server.recheck_plan(client, &step.request, &mut plan).await;
         replies.push(match plan {
             Plan::Reply(reply) => reply,

@@ -195,15 +195,20 @@ fn passwords_are_kept_nowhere_and_slow_to_guess() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::start(
         dir.path(),
-        &["--set=log.slower_than_us=0", "--set=raft.log_segment_bytes=4mb"],
+        &[
+            "--set=log.slower_than_us=0",
+            "--set=server.io_threads=1",
+            "--set=raft.log_segment_bytes=4mb",
+        ],
     );
     let admin = &mut node.client().unwrap();
     set_user(admin, "somebody on >geheim");
     assert_error(ask(admin, "ACL SETUSER somebody geheim"), "Syntax error");
-    (0..19).for_each(|_| assert_error(node.ask(&["AUTH", "somebody", "x"]), "WRONGPASS"));
-    let begun = Instant::now();
+    let (begun, mut guessers) = (Instant::now(), [(); 19].map(|()| node.client().unwrap()));
+    guessers.iter_mut().for_each(|it| send(it, &["AUTH somebody x"]));
+    guessers.iter_mut().for_each(|it| assert_error(it.receive().unwrap(), "WRONGPASS"));
     log_in(&node, "somebody");
-    assert!(begun.elapsed() >= Duration::from_millis(100));
+    assert!(begun.elapsed() >= Duration::from_millis((10..=100).step_by(10).sum()));
     assert!(!format!("{:?}", ask(admin, "SLOWLOG GET -1")).contains("geheim"));
     let is_on_disk = |text| {
         std::process::Command::new("grep")

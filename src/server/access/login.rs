@@ -6,6 +6,7 @@ use bytes::Bytes;
 use resp::{ReplyError, Request};
 use tokio::time::timeout;
 
+use super::throttle::Turn;
 use crate::commands::acl::DEFAULT_USER;
 use crate::commands::{Args, Command, Handler, SessionVerb};
 use crate::server::connection::Connection;
@@ -27,7 +28,10 @@ impl Connection {
         if server.lacks_users() {
             let _ = timeout(CATCH_UP_MAX, server.access().loading.closed()).await;
         }
-        let has_latest_users = server.before_login(client, command, &request).await;
+        let (has_latest_users, _turn) = match server.before_login(client, command, &request).await {
+            Ok(ready) => ready,
+            Err(error) => return session.refuse(error),
+        };
         // First: a change between the two is noticed next time.
         let generation = server.access().generation();
         if server.lacks_users() {
@@ -51,20 +55,18 @@ impl Connection {
 
 impl Server {
     /// Waits until the password in a request may be looked at, if there is one. Returns whether this node is known to
-    /// have the latest users.
+    /// have the latest users, and what is to be held until the password has been looked at.
     pub(in crate::server) async fn before_login(
         &self,
         client: &Client,
         command: &'static Command,
         request: &[Bytes],
-    ) -> bool {
+    ) -> Result<(bool, Turn), ReplyError> {
         let Some(name) = logs_in_as(command, request) else {
-            return self.replica.load().consensus.reads_are_local();
+            return Ok((self.replica.load().consensus.reads_are_local(), None));
         };
-        if let Some(delay) = self.access().throttle.delay(client.address().ip(), &name) {
-            tokio::time::sleep(delay).await;
-        }
-        self.try_to_catch_up().await
+        let has_latest_users = self.try_to_catch_up().await;
+        Ok((has_latest_users, self.access().throttle.turn(client.address().ip(), &name).await?))
     }
 
     /// Waits a moment for the latest users. Returns whether this node has them.
