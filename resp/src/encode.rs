@@ -3,13 +3,14 @@
 //! Here, and only here, the protocols differ. Redis's way of writing RESP2 and RESP3 is kept to
 //! the byte: a double is a string in RESP2, pairs are nested in RESP3, maps are flat in RESP2.
 //!
-//! Node adds five types to RESP3: `*-1` for a null array, `&<n>` for pairs, `@<n>` for what is told by key,
-//! `.` for a decimal, `^2` for a reply in both protocols.
+//! Node adds six types to RESP3: `*-1` for a null array, `&<n>` for pairs, `@<n>` for what is told by key,
+//! `.` for a decimal, `^2` for a reply in both protocols, `?` for [`ReplyError::OutdatedUser`].
 
 use std::fmt::Write;
 
 use bytes::{Bytes, BytesMut};
 
+use crate::error::ReplyError;
 use crate::number::{DoubleText, format_f64_plain};
 use crate::reply::{Protocol, Reply};
 
@@ -18,6 +19,9 @@ pub fn encode(reply: &Reply, protocol: Protocol, out: &mut BytesMut) {
     let resp2 = protocol == Protocol::Resp2;
     match reply {
         Reply::Simple(text) => line(b'+', text.as_bytes(), out),
+        Reply::Error(ReplyError::OutdatedUser) if protocol == Protocol::Node => {
+            line(b'?', b"", out)
+        }
         Reply::Error(error) => written_line(b'-', error, out),
         Reply::Integer(number) => header(b':', *number, out),
         Reply::Bulk(bytes) => bulk(b'$', bytes, out),
@@ -165,7 +169,6 @@ fn nested(pairs: &[(Reply, Reply)], protocol: Protocol, out: &mut BytesMut) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::error::ReplyError;
 
     fn encoded(reply: &Reply, protocol: Protocol) -> String {
         let mut out = BytesMut::new();

@@ -321,6 +321,10 @@ pub enum ReplyError {
     /// Some keys of the request have moved already.
     #[error("TRYAGAIN Multiple keys request during rehashing of slot")]
     TryAgain,
+    /// Nothing was done: the request was checked by users that have changed since. Nodes tell it from an error with the
+    /// same text, such as a script may return.
+    #[error("TRYAGAIN users were changed meanwhile; nothing was written")]
+    OutdatedUser,
     /// Nothing was done: there is no leader to do it.
     #[error("CLUSTERDOWN The cluster has no leader")]
     ClusterDown,

@@ -124,7 +124,7 @@ impl Head {
     fn parse(line: &[u8]) -> Result<Self, ProtocolError> {
         let [kind, text @ .., b'\r', b'\n'] = line else { return Err(ProtocolError::Reply) };
         let length = match kind {
-            b'+' | b'-' | b':' | b',' | b'.' | b'#' | b'(' | b'_' => None,
+            b'+' | b'-' | b':' | b',' | b'.' | b'#' | b'(' | b'_' | b'?' => None,
             b'$' | b'!' | b'=' => parse_length(text).map_err(|()| ProtocolError::BulkLength)?,
             b'*' | b'~' | b'>' | b'%' | b'|' | b'&' | b'@' | b'^' => {
                 parse_length(text).map_err(|()| ProtocolError::MultibulkLength)?
@@ -241,6 +241,7 @@ fn scalar(kind: u8, line: Bytes) -> Result<Reply, ProtocolError> {
         (b'+', b"OK") => Some(Reply::OK),
         (b'+', _) => Some(Reply::Simple(Cow::Owned(text(&line)))),
         (b'-', _) => Some(Reply::Error(ReplyError::Raw(text(&line)))),
+        (b'?', b"") => Some(Reply::Error(ReplyError::OutdatedUser)),
         (b':', number) => parse_i64(number).map(Reply::Integer),
         (b',', b"nan" | b"-nan") => Some(Reply::Double(f64::NAN)),
         (b',', number) => parse_f64(number).map(Reply::Double),

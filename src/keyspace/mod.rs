@@ -315,7 +315,7 @@ impl Keyspace {
         let mut user = None;
         for (number, item) in batch.items.iter().enumerate() {
             if !users::admit(&self.users, item) {
-                replies.push(Reply::Error(users::outdated()));
+                replies.push(Reply::Error(ReplyError::OutdatedUser));
                 continue;
             }
             if user.replace(item.user) != Some(item.user) {
@@ -368,7 +368,7 @@ fn apply_item(
             Ok(Reply::OK)
         }
         None if item.transaction => exec(txn, item),
-        None => apply_one(txn, item).map(users::never_outdated),
+        None => apply_one(txn, item),
     });
     let reply = match done {
         Ok(reply) => reply,

@@ -31,7 +31,6 @@ pub const SERVER: u64 = u64::MAX;
 const CHANGE: &str = "TALUS.USERS";
 const VERSION_ROW: &[u8] = b"users";
 const USER_ROWS: &[u8] = b"user:";
-const OUTDATED: &str = "TRYAGAIN users were changed meanwhile; nothing was written";
 
 /// The request that makes changes to `users`, unless somebody else comes first.
 pub fn change_request(users: &Users, changes: Vec<Change>) -> Vec<Bytes> {
@@ -39,19 +38,9 @@ pub fn change_request(users: &Users, changes: Vec<Change>) -> Vec<Bytes> {
     [CHANGE.into(), users.version.to_string().into()].into_iter().chain(changes).collect()
 }
 
-/// The answer to what was made for users that have changed since.
-pub fn outdated() -> ReplyError {
-    ReplyError::Raw(OUTDATED.into())
-}
-
-/// Whether a reply is that one.
+/// Whether a reply says that its request was made for users that have changed since.
 pub fn is_outdated(reply: &Reply) -> bool {
-    matches!(reply, Reply::Error(error) if error.to_string() == OUTDATED)
-}
-
-/// The reply of a request that was carried out. A script may answer anything, but not what would have it sent again.
-pub(super) fn never_outdated(reply: Reply) -> Reply {
-    if is_outdated(&reply) { ReplyError::Raw(format!("ERR {OUTDATED}")).into() } else { reply }
+    matches!(reply, Reply::Error(ReplyError::OutdatedUser))
 }
 
 /// Whether an item was checked by the rules that hold now, or needs no check.
@@ -69,7 +58,7 @@ pub(super) fn change_in(item: &Item) -> Option<&[Bytes]> {
 pub(super) fn change(txn: &mut Txn<'_>, users: &Users, args: &[Bytes]) -> Result<Users> {
     let (version, changes) = args.split_first().ok_or(ReplyError::Syntax)?;
     if number::parse_u64(version) != Some(users.version) {
-        return Err(outdated().into());
+        return Err(ReplyError::OutdatedUser.into());
     }
     txn.steps().spend(users.bytes() as u64)?;
     let mut users = users.clone();

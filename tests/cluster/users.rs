@@ -223,12 +223,13 @@ fn passwords_are_kept_nowhere_and_slow_to_guess() {
 
 #[test]
 fn a_script_that_answers_as_if_outdated_runs_once() {
-    let cluster = Cluster::start(1);
-    let node = &cluster.nodes[0];
+    let cluster = Cluster::start(2);
     let script = "redis.call('INCR', 'n') return {err = ARGV[1]}";
-    let outdated = talus::keyspace::users::outdated().to_string();
-    assert_error(node.ask(&["EVAL", script, "0", &outdated]), "ERR TRYAGAIN");
-    assert_eq!(node.ask(&["GET", "n"]), Reply::bulk("1"));
+    let outdated = resp::ReplyError::OutdatedUser.to_string();
+    for node in &cluster.nodes {
+        assert_error(node.ask(&["EVAL", script, "0", &outdated]), &outdated);
+    }
+    assert_eq!(cluster.nodes[0].ask(&["GET", "n"]), Reply::bulk("2"));
 }
 
 #[test]

@@ -8,7 +8,7 @@ use resp::{Reply, ReplyError};
 use super::acl_file::{self, AclFile};
 use crate::commands;
 use crate::commands::acl::{AclVerb, Change, User, Users};
-use crate::keyspace::users::{change_request, is_outdated, outdated};
+use crate::keyspace::users::{change_request, is_outdated};
 use crate::server::{Client, Server, reads};
 use crate::session::Gatekeeper;
 
@@ -105,7 +105,7 @@ impl Call<'_> {
                 _ => return Ok(count),
             }
         }
-        Err(outdated())
+        Err(ReplyError::OutdatedUser)
     }
 }
 
