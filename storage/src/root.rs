@@ -9,7 +9,7 @@ use crate::error::{Error, Result, damaged};
 use crate::header::{Header, Kind};
 use crate::limits::Limits;
 
-const FORMAT_4: u8 = 4;
+const FORMAT_5: u8 = 5;
 
 /// Feature level of a store to which nothing has been applied.
 pub const FIRST_LEVEL: u32 = 1;
@@ -25,6 +25,8 @@ pub(crate) struct Space {
     pub deadlines: u64,
     /// Hashes with fields that have a deadline, counted in the same way.
     pub field_deadlines: u64,
+    /// The sum of the deadlines of keys.
+    pub deadline_sum: u128,
 }
 
 impl Space {
@@ -33,8 +35,24 @@ impl Space {
         self.kinds.iter().sum()
     }
 
-    /// Changes the numbers in which a key is counted.
-    pub fn count(&mut self, key: &Header, change: impl Fn(&mut u64)) {
+    /// Counts a key.
+    pub fn add(&mut self, key: &Header) {
+        self.count(key, |number| *number += 1);
+        self.deadline_sum += key.deadline.map_or(0, u128::from);
+    }
+
+    /// Counts it no more.
+    pub fn subtract(&mut self, key: &Header) {
+        self.count(key, |number| *number -= 1);
+        self.deadline_sum -= key.deadline.map_or(0, u128::from);
+    }
+
+    /// The mean of the deadlines of keys, if any has one.
+    pub fn mean_deadline(&self) -> Option<Millis> {
+        self.deadline_sum.checked_div(self.deadlines.into()).map(|mean| mean as Millis)
+    }
+
+    fn count(&mut self, key: &Header, change: impl Fn(&mut u64)) {
         change(&mut self.kinds[key.kind as usize]);
         key.deadline.iter().for_each(|_| change(&mut self.deadlines));
         let first = key.fields.and_then(|fields| fields.first);
@@ -133,7 +151,7 @@ impl Root {
 
     /// The value of the root row.
     pub fn encode(&self, applied: Option<&Bytes>) -> Vec<u8> {
-        let mut out = vec![FORMAT_4];
+        let mut out = vec![FORMAT_5];
         out.extend_from_slice(&self.level.to_be_bytes());
         out.extend_from_slice(&self.log_time.to_be_bytes());
         out.extend_from_slice(&self.next_space.to_be_bytes());
@@ -149,6 +167,7 @@ impl Root {
             space.kinds.iter().for_each(|keys| out.extend_from_slice(&keys.to_be_bytes()));
             out.extend_from_slice(&space.deadlines.to_be_bytes());
             out.extend_from_slice(&space.field_deadlines.to_be_bytes());
+            out.extend_from_slice(&space.deadline_sum.to_be_bytes());
         }
         out.push(u8::from(applied.is_some()));
         out.extend_from_slice(applied.map_or(&[], |applied| applied.as_ref()));
@@ -158,7 +177,7 @@ impl Root {
     /// Reads the value of the root row: the root, and the applied record.
     pub fn decode(value: &[u8]) -> Result<(Self, Option<Bytes>)> {
         let mut reader = Reader(value);
-        if reader.take::<1>()? != [FORMAT_4] {
+        if reader.take::<1>()? != [FORMAT_5] {
             return Err(damaged("root row", format!("first byte {:#04x}", value[0])));
         }
         let mut root = Self {
@@ -178,7 +197,8 @@ impl Root {
                 *keys = reader.u64()?;
             }
             let (deadlines, field_deadlines) = (reader.u64()?, reader.u64()?);
-            let space = Space { id, kinds, deadlines, field_deadlines };
+            let deadline_sum = u128::from_be_bytes(reader.take()?);
+            let space = Space { id, kinds, deadlines, field_deadlines, deadline_sum };
             root.spaces.push((db, space));
         }
         let applied = match reader.take::<1>()? {

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use crate::Millis;
 use crate::cache::CacheStats;
 use crate::header::Kind;
 use crate::store::Store;
@@ -17,6 +18,8 @@ pub struct DbStats {
     pub kinds: [(Kind, u64); Kind::ALL.len()],
     /// Keys with a deadline.
     pub deadlines: u64,
+    /// The mean of those deadlines.
+    pub mean_deadline: Option<Millis>,
     /// Hashes with fields that have a deadline.
     pub field_deadlines: u64,
 }
@@ -88,6 +91,7 @@ impl Store {
                 keys: space.keys(),
                 kinds,
                 deadlines: space.deadlines,
+                mean_deadline: space.mean_deadline(),
                 field_deadlines: space.field_deadlines,
             });
         }

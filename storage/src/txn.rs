@@ -425,8 +425,8 @@ impl<'s> Txn<'s> {
         let [was, is] = [old, new].map(|entry| entry.map(|entry| &entry.header));
         self.state.touched.note(found.db, key_in(found.meta.bytes()), was, is);
         let space = self.space_mut(found.space);
-        old.into_iter().for_each(|old| space.count(&old.header, |number| *number -= 1));
-        new.into_iter().for_each(|new| space.count(&new.header, |number| *number += 1));
+        old.into_iter().for_each(|old| space.subtract(&old.header));
+        new.into_iter().for_each(|new| space.add(&new.header));
         let next = |entry: Option<&Entry>| entry.and_then(|entry| entry.header.next_deadline());
         let (before, after) = (next(old), next(new));
         if before != after {

@@ -107,3 +107,18 @@ fn a_request_is_charged_with_its_own_time() {
     node.client().unwrap().pipeline(&requests).unwrap();
     assert!(micros(node, "echo") < micros(node, "setrange"));
 }
+
+#[test]
+fn the_average_time_to_live_follows_the_keys_and_outlasts_a_restart() {
+    let mut cluster = Cluster::start(1);
+    let node = &mut cluster.nodes[0];
+    for line in ["SET a v EX 1000", "SET b v EX 50", "EXPIRE b 3000", "SET c v EX 9000", "SET c v"]
+    {
+        node.ask(&Vec::from_iter(line.split(' ')));
+    }
+    node.stop();
+    node.restart();
+    let line = node.info("db0");
+    let ttl_ms: u64 = line.strip_prefix("keys=3,expires=2,avg_ttl=").unwrap().parse().unwrap();
+    assert!((1_900_000..=2_000_000).contains(&ttl_ms), "{line}");
+}

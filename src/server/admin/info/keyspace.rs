@@ -5,13 +5,13 @@ use storage::DbStats;
 use super::{Facts, Field, field};
 
 pub(super) fn fields(facts: &Facts<'_>) -> Vec<Field> {
-    facts.replica.current.load().stats().dbs.iter().map(line).collect()
+    let now_ms = facts.replica.router.now_ms();
+    facts.replica.current.load().stats().dbs.iter().map(|db| line(db, now_ms)).collect()
 }
 
-/// The average time to live is not known: finding it would take reading every key.
-fn line(db: &DbStats) -> Field {
-    let DbStats { db, keys, deadlines, .. } = db;
-    field(format!("db{db}"), format_args!("keys={keys},expires={deadlines},avg_ttl=0"))
+fn line(DbStats { db, keys, deadlines, mean_deadline, .. }: &DbStats, now_ms: u64) -> Field {
+    let ttl_ms = mean_deadline.map_or(0, |deadline| deadline.saturating_sub(now_ms));
+    field(format!("db{db}"), format_args!("keys={keys},expires={deadlines},avg_ttl={ttl_ms}"))
 }
 
 /// Apart from the other counts: redis_exporter passes over a database whose line has more than those three.
@@ -35,10 +35,17 @@ mod tests {
     #[test]
     fn a_line_a_database() {
         let kinds = Kind::ALL.map(|kind| (kind, if kind == Kind::Hash { 7 } else { 0 }));
-        let db = DbStats { db: 3, keys: 7, kinds, deadlines: 2, field_deadlines: 1 };
+        let db = DbStats {
+            db: 3,
+            keys: 7,
+            kinds,
+            deadlines: 2,
+            mean_deadline: Some(100),
+            field_deadlines: 1,
+        };
         assert_eq!(
-            lines(&[line(&db), types_line(&db)]),
-            ["db3:keys=7,expires=2,avg_ttl=0", "types_db3:subexpiry=1,hash=7"]
+            lines(&[line(&db, 40), types_line(&db)]),
+            ["db3:keys=7,expires=2,avg_ttl=60", "types_db3:subexpiry=1,hash=7"]
         );
     }
 }
