@@ -149,7 +149,7 @@ group! {
         keyspace_misses,
         /// Changes of keys, and of whole databases, that were applied
         keyspace_changes,
-        /// Large values that were left to be deleted in the background
+        /// Large values that were deleted in the background
         values_freed_lazily,
         /// Log entries proposed by this node
         entries_proposed,

@@ -31,12 +31,13 @@ pub(super) async fn announce(server: &Server, begun: Duration, addresses: &Addre
     Started::of(server, begun + waited.elapsed(), addresses).announce();
 }
 
-/// Takes note of memory, from which INFO's peak is made.
+/// Takes note of memory, from which INFO's peak is made, and of what the store has counted.
 pub(super) async fn observe(server: Arc<Server>) {
     let mut ticks = tokio::time::interval(Duration::from_secs(1));
     loop {
         ticks.tick().await;
         server.memory.note();
+        server.update_counters();
     }
 }
 

@@ -174,6 +174,12 @@ impl Server {
         self.blocked.len() + self.pause.held()
     }
 
+    /// Brings up to date what the store counts in the background.
+    pub fn update_counters(&self) {
+        let freed = self.replica.load().current.load().take_values_freed();
+        self.telemetry.counters.values_freed_lazily.add(freed);
+    }
+
     /// This node serves nobody from now on. Subscribers would wait in vain, so they are to look for another one.
     /// Returns whether that is new.
     pub fn bar(&self, replica: &Replica, barred: Barred) -> bool {

@@ -57,7 +57,6 @@ impl Observer for Observers {
     fn applied(&self, store: &Store, touched: Touched, attempts: Vec<Attempt>) {
         self.tracking.applied(&touched, &self.access);
         self.waiters.applied(store, &touched, attempts);
-        self.telemetry.counters.values_freed_lazily.add(touched.buried);
         self.telemetry.called_by_scripts(touched.calls.counts());
         let changes = touched.changes().len() + touched.emptied.len();
         self.telemetry.counters.keyspace_changes.add(changes as u64);

@@ -24,6 +24,7 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use crate::ahead::{ReadTime, Readers};
 use crate::cache::{Cache, Owner};
 use crate::collect::Deleted;
+use crate::dead::DeadValues;
 use crate::drain::Signal;
 use crate::error::{Error, Fault, Result};
 use crate::filter::Filter;
@@ -119,6 +120,7 @@ pub(crate) struct Core {
     pub dead_keys: AtomicU64,
     /// Rows that were deleted since then.
     pub deleted: Deleted,
+    pub dead_values: DeadValues,
     /// Collections that an operator has asked for, and that have not ended.
     pub collections_asked: AtomicU64,
     pub cursors: Cursors,
@@ -138,6 +140,7 @@ impl Core {
         rocks.drop_dead_spaces(&[])?;
         Ok(Self {
             id: shared.next_store(),
+            dead_values: DeadValues::left_in(&rocks)?,
             rocks,
             cache: shared.rows.clone(),
             usage: shared.usage.clone(),

@@ -9,19 +9,68 @@
 //! * Rows are deleted after what made them garbage was written, and RocksDB's flushes keep the order
 //!   of writes: a crash brings back garbage with the row that names it, or neither.
 
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use parking_lot::Mutex;
 use rocksdb::WriteBatch;
 
 use crate::core::Core;
 use crate::error::{Result, damaged};
 use crate::layout::{DEAD_TAG, Home, end_of};
-use crate::row::Column;
+use crate::rocks::Rocks;
+use crate::row::{Column, Row, hash};
+use crate::store::Store;
+use crate::table::Dirty;
 
 /// So many rows are deleted in one batch.
 const ROWS_AT_ONCE: usize = 1000;
 /// So many homes are looked up at a time.
 const HOMES_AT_ONCE: usize = 1000;
 
+/// Counts of dead values.
+#[derive(Default)]
+pub(crate) struct DeadValues {
+    /// Those whose rows are still to be deleted.
+    pub pending: AtomicU64,
+    freed: AtomicU64,
+    /// Held while one is counted as freed: drains and collections may both have been at it.
+    finishing: Mutex<()>,
+}
+
+impl DeadValues {
+    /// Those that the last run has left.
+    pub fn left_in(rocks: &Rocks) -> Result<Self> {
+        let (until, mut count) = (end_of(&[DEAD_TAG]), 0);
+        let mut rows = rocks.rows(Column::System, &[DEAD_TAG], until.as_deref());
+        while rows.valid() {
+            count += 1;
+            rows.next();
+        }
+        rows.status()?;
+        Ok(Self { pending: AtomicU64::new(count), ..Self::default() })
+    }
+}
+
+impl Store {
+    /// How many dead values wait for their rows to be deleted.
+    pub fn values_to_free(&self) -> u64 {
+        self.core.dead_values.pending.load(Relaxed)
+    }
+
+    /// Of how many that has been done since this was last asked.
+    pub fn take_values_freed(&self) -> u64 {
+        self.core.dead_values.freed.swap(0, Relaxed)
+    }
+}
+
 impl Core {
+    /// Whether a page or a chunk belongs to a value that has died among these rows.
+    pub fn has_died_in(&self, dirty: &Dirty, row: &Row) -> bool {
+        let home = row.key().first_chunk().filter(|_| self.dead_values.pending.load(Relaxed) > 0);
+        let death = home.map(|home| Home::of(home).death());
+        death.is_some_and(|key| dirty.system.get(hash(&key), &key).is_some())
+    }
+
     /// Deletes the rows of all values that are dead in RocksDB, or of some if it `must_stop`.
     pub fn delete_dead_values(&self, must_stop: impl Fn() -> bool) -> Result<()> {
         loop {
@@ -46,6 +95,7 @@ impl Core {
             while let Some(key) = rows.key() {
                 batch.delete_cf(self.rocks.family(column), key);
                 self.deleted.add(column, 1);
+                self.settle(column, hash(key), &Row::absent(key));
                 if batch.len() == ROWS_AT_ONCE {
                     self.rocks.write(std::mem::take(&mut batch))?;
                     if must_stop() {
@@ -56,8 +106,20 @@ impl Core {
             }
             rows.status()?;
         }
-        batch.delete_cf(self.rocks.family(Column::System), home.death());
-        self.rocks.write(batch)
+        self.finish_deletion(home, batch)
+    }
+
+    /// Writes the last deletions of a home.
+    fn finish_deletion(&self, home: &Home, mut batch: WriteBatch) -> Result<()> {
+        let DeadValues { pending, freed, finishing } = &self.dead_values;
+        let _alone = finishing.lock();
+        if self.rocks.get(Column::System, &home.death())?.is_some() {
+            batch.delete_cf(self.rocks.family(Column::System), home.death());
+            self.rocks.write(batch)?;
+            freed.fetch_add(1, Relaxed);
+            pending.fetch_sub(1, Relaxed);
+        }
+        Ok(())
     }
 
     /// Some of the homes that are dead and not yet empty.

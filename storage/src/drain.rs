@@ -20,6 +20,8 @@ use crate::options::Options;
 use crate::row::{Column, Row};
 use crate::table::{Dirty, PARTS, Table};
 
+const COLUMNS: [Column; 4] = [Column::Meta, Column::Chunks, Column::Pages, Column::System];
+
 /// After this time the drain thread looks for garbage although nobody has written.
 const LOOK_AFTER: Duration = Duration::from_secs(30);
 
@@ -161,7 +163,7 @@ impl Core {
         self.rocks.write(self.batch(&frozen))?;
         Counters::add(&self.counters.drains, 1);
         Counters::add(&self.counters.drained_rows, frozen.dirty.rows as u64);
-        self.settle_all(&frozen.dirty);
+        self.settle_all(&frozen);
         if self.dead_keys.load(Ordering::Relaxed) > 0 {
             self.drop_dead_spaces()?;
         }
@@ -199,11 +201,11 @@ impl Core {
     fn batch(&self, frozen: &Frozen) -> WriteBatch {
         let Frozen { dirty, root, applied } = frozen;
         let mut batch = WriteBatch::with_capacity_bytes(dirty.bytes);
-        let is_live = |row: &Row| !root.is_dead(space_in(row.key()));
-        self.put_table(&mut batch, Column::Meta, &dirty.meta, is_live);
-        self.put_table(&mut batch, Column::Chunks, &dirty.chunks, is_live);
-        self.put_table(&mut batch, Column::Pages, &dirty.pages, is_live);
-        self.put_table(&mut batch, Column::System, &dirty.system, |_| true);
+        for column in COLUMNS {
+            self.put_table(&mut batch, column, dirty.table(column), |row| {
+                self.is_live(frozen, column, row)
+            });
+        }
         let system = self.rocks.family(Column::System);
         for row in &dirty.expiry {
             if row.is_present() {
@@ -214,6 +216,16 @@ impl Core {
         }
         batch.put_cf(system, ROOT_KEY, root.encode(applied.as_ref()));
         batch
+    }
+
+    /// Whether anything can still refer to a frozen row. Others are neither written nor cached.
+    fn is_live(&self, Frozen { dirty, root, .. }: &Frozen, column: Column, row: &Row) -> bool {
+        match column {
+            Column::System => true,
+            _ if root.is_dead(space_in(row.key())) => false,
+            Column::Meta => true,
+            Column::Chunks | Column::Pages => !self.has_died_in(dirty, row),
+        }
     }
 
     fn put_table(
@@ -249,10 +261,10 @@ impl Core {
         collections::edits(written.value(), row.value())
     }
 
-    fn settle_all(&self, dirty: &Dirty) {
-        for column in [Column::Meta, Column::Chunks, Column::Pages, Column::System] {
-            let table = dirty.table(column);
-            for (hash, row) in (0..PARTS).flat_map(|part| table.part(part)) {
+    fn settle_all(&self, frozen: &Frozen) {
+        for column in COLUMNS {
+            let rows = (0..PARTS).flat_map(|part| frozen.dirty.table(column).part(part));
+            for (hash, row) in rows.filter(|(_, row)| self.is_live(frozen, column, row)) {
                 self.settle(column, *hash, row);
             }
         }

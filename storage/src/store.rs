@@ -111,6 +111,7 @@ impl Store {
         drop(published);
         Counters::add(&self.core.counters.commits, 1);
         Counters::add(&self.core.counters.expired, state.touched.expired().count() as u64);
+        Counters::add(&self.core.dead_values.pending, state.touched.buried);
         let dirty_bytes = {
             let mut published = self.core.published.write();
             overlay.publish(&mut published);

@@ -29,7 +29,7 @@ pub struct Touched {
     /// Databases that were flushed or swapped: any of their keys may have changed.
     pub emptied: Vec<u32>,
     /// How many large values are gone whose rows are deleted later.
-    pub buried: u64,
+    pub(crate) buried: u64,
     /// What scripts have published.
     pub messages: Vec<Message>,
     /// What they have called.

@@ -18,7 +18,7 @@ use parking_lot::{MutexGuard, RwLockReadGuard};
 use rand::SeedableRng;
 
 use crate::Millis;
-use crate::collections::{Pages, whole_page};
+use crate::collections::{Pages, pages_of_short_stream, whole_page};
 use crate::core::{Core, Published};
 use crate::error::Result;
 use crate::header::{Entry, Header};
@@ -397,7 +397,12 @@ impl<'s> Txn<'s> {
     /// Removes a key, if it is there. The work does not grow with the value.
     pub(crate) fn remove(&mut self, found: &mut Found) -> bool {
         if let Some(home) = found.entry().and_then(|entry| entry.body.home()) {
-            self.bury(home);
+            match found.old.as_ref().and_then(|(row, entry)| pages_of_short_stream(row, entry)) {
+                Some(ids) => {
+                    ids.for_each(|id| self.put_row(Column::Pages, Row::absent(&home.row(id))))
+                }
+                None => self.bury(home),
+            }
         }
         self.detach(found)
     }
@@ -415,8 +420,12 @@ impl<'s> Txn<'s> {
 
     /// Notes that nothing refers to the rows of a large value any more; see [`crate::dead`].
     pub(crate) fn bury(&mut self, home: Home) {
-        self.state.touched.buried += 1;
-        self.put_row(Column::System, Row::of(&home.death(), b""));
+        let death = home.death();
+        // A collection that loses its last element is given up, and then its key is removed.
+        if self.overlay.get(Column::System, hash(&death), &death).is_none() {
+            self.state.touched.buried += 1;
+            self.put_row(Column::System, Row::of(&death, b""));
+        }
     }
 
     /// Keeps counters, expiry index and touched keys in step with a header.

@@ -122,3 +122,18 @@ fn the_average_time_to_live_follows_the_keys_and_outlasts_a_restart() {
     let ttl_ms: u64 = line.strip_prefix("keys=3,expires=2,avg_ttl=").unwrap().parse().unwrap();
     assert!((1_900_000..=2_000_000).contains(&ttl_ms), "{line}");
 }
+
+#[test]
+fn large_values_are_counted_until_their_rows_are_deleted() {
+    let cluster = Cluster::start(1);
+    let (node, long) = (&cluster.nodes[0], "x".repeat(100_000));
+    node.ask(&["SET", "string", &long]);
+    node.ask(&["SADD", "set", &long]);
+    node.ask(&["XADD", "short", "*", "f", "v"]);
+    node.ask(&["SPOP", "set"]);
+    let requests = [vec!["DEL", "string", "short"], vec!["INFO", "memory"]];
+    let replies = format!("{:?}", node.client().unwrap().pipeline(&requests));
+    assert!(!replies.contains("lazyfree_pending_objects:0"), "a drain comes first");
+    cluster.wait_for("their deletion", |_| node.number("lazyfree_pending_objects") == 0);
+    assert_eq!(node.number("lazyfreed_objects"), 2);
+}

@@ -129,6 +129,7 @@ pub async fn rewrite(server: &Server) -> Reply {
 
 /// CONFIG RESETSTAT.
 pub fn reset_stat(server: &Server) -> Reply {
+    server.update_counters();
     server.telemetry.reset();
     Reply::OK
 }

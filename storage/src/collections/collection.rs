@@ -36,7 +36,8 @@ pub(crate) struct Collection {
     /// Of a stream.
     pub stream: Option<Box<Parts>>,
     home: Home,
-    next_page: u64,
+    /// No page of it has this number or a later one.
+    pub next_page: u64,
 }
 
 /// The deadlines of fields, small or large as their hash is.

@@ -37,6 +37,8 @@ mod tests;
 mod tree;
 mod writer;
 
+use std::ops::Range;
+
 pub(crate) use collection::Collection;
 pub(crate) use edits::{edits, join_edits, merge};
 pub use hash::{Hash, HashMut};
@@ -48,7 +50,7 @@ pub(crate) use tree::Pages;
 
 use crate::ahead::Lookup;
 use crate::error::{Result, damaged};
-use crate::header::Kind;
+use crate::header::{Entry, Kind};
 use crate::layout::Home;
 use crate::row::Row;
 use crate::steps::{RowId, Steps};
@@ -84,4 +86,13 @@ pub(crate) fn whole_page(row: Option<Row>, steps: &Steps, home: &Home, id: u64) 
     steps.pay_for(|| RowId::Page(home.generation, id))?;
     steps.hold(row.value().len().saturating_sub(page::PAGE_BYTES) as u64)?;
     Ok(row)
+}
+
+/// All pages of a stream that has had so few that to delete them is less work than to leave that to [`crate::dead`].
+/// Other collections that short have none.
+pub(crate) fn pages_of_short_stream(row: &Row, entry: &Entry) -> Option<Range<u64>> {
+    const PAGES_MAX: u64 = 3;
+    let stream =
+        (entry.header.kind == Kind::Stream).then(|| Collection::decode(row, entry))?.ok()?;
+    (stream.next_page <= PAGES_MAX).then_some(0..stream.next_page)
 }

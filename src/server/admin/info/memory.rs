@@ -30,7 +30,9 @@ pub(super) fn fields(facts: &Facts<'_>) -> Vec<Field> {
     fields.push(field("mem_clients_normal", usage.clients));
     fields.extend(zeros(["mem_cluster_links", "mem_aof_buffer"]));
     fields.push(field("mem_allocator", "jemalloc"));
-    fields.extend(zeros(["active_defrag_running", "lazyfree_pending_objects"]));
+    fields.push(field("active_defrag_running", 0));
+    fields.push(field("lazyfree_pending_objects", facts.replica.current.load().values_to_free()));
+    facts.server.update_counters();
     let freed = &facts.server.telemetry.counters.values_freed_lazily;
     fields.push(field("lazyfreed_objects", freed.since_reset()));
     fields.extend(budget(&facts.server.config));
