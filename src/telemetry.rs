@@ -135,6 +135,10 @@ group! {
         net_input_bytes,
         /// Bytes written to clients
         net_output_bytes,
+        /// Bytes of log, heartbeats and snapshots received from leaders
+        replication_input_bytes,
+        /// Bytes of them sent to members
+        replication_output_bytes,
         /// Reads from the sockets of clients
         net_reads,
         /// Writes to them
@@ -370,6 +374,8 @@ impl Metrics {
             counters.commands_processed.get(),
             counters.net_input_bytes.get(),
             counters.net_output_bytes.get(),
+            counters.replication_input_bytes.get(),
+            counters.replication_output_bytes.get(),
         ];
         self.rates.sample(totals, elapsed);
     }

@@ -38,7 +38,7 @@ use crate::peers::{Peers, Purpose};
 use crate::snapshot::SnapshotDir;
 use crate::snapshot::send::{self, SendError};
 use crate::speakers::Speakers;
-use crate::stage::{OnStage, Stage};
+use crate::stage::{Meter, OnStage, Stage};
 use crate::types::{ClusterId, LeaderId, LogId, Node, NodeId, ShardId, Types, Vote};
 
 type Snapshot = openraft::Snapshot<LeaderId, NodeId, Node, SnapshotDir>;
@@ -211,11 +211,12 @@ impl Client {
         let mut route = self.route::<S>(patience).await?;
         let sent = Arc::new(AtomicU64::new(0));
         let (count, speakers) = (Arc::clone(&sent), self.sender.speakers.clone());
+        let meter = Meter(Arc::clone(&self.on_stage));
         let requests = input.map(move |request| {
             count.fetch_add(1, Ordering::Relaxed);
             // If another process speaks for the member since, the one at this stream has to know.
             route.target_start = speakers.last(route.target);
-            append_out(route.clone(), &request)
+            meter.sent(append_out(route.clone(), &request))
         });
         let mut client = self.connected::<S>()?;
         let call = client.append(requests);
@@ -318,7 +319,7 @@ impl<S: StateMachine> RaftNetworkV2<Types<S>> for Client {
             request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
         let message = append_out(self.route::<S>(option.hard_ttl()).await?, &request);
         let mut client = self.connected::<S>()?;
-        let call = client.append_once(message);
+        let call = client.append_once(Meter(Arc::clone(&self.on_stage)).sent(message));
         let reply = self.call::<S, _>(RPCTypes::AppendEntries, option.hard_ttl(), call).await?;
         Ok(match append_result::<S>(reply)? {
             Ok(matched) if matched == last => AppendEntriesResponse::Success,

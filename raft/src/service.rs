@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use futures::future::ready;
 use futures::stream::{self, BoxStream, StreamExt};
@@ -15,6 +15,7 @@ use openraft::raft::{
     TransferLeaderRequest, VoteRequest,
 };
 use parking_lot::{Mutex, RwLock};
+use prost::Message;
 use proto::node::v1 as wire;
 use proto::node::v1::append_reply::Outcome;
 use proto::node::v1::consensus_server::{self, ConsensusServer};
@@ -122,6 +123,7 @@ impl<S: StateMachine> consensus_server::Consensus for ConsensusService<S> {
         request: Request<wire::AppendRequest>,
     ) -> Result<Response<wire::AppendReply>, Status> {
         let consensus = self.shard(&request.get_ref().route)?;
+        count_received(&consensus, request.get_ref());
         let request = append_in::<S>(request.into_inner()).map_err(malformed)?;
         let last = last_of(&request);
         let previous = request.prev_log_id;
@@ -277,6 +279,7 @@ fn accepted<S: StateMachine>(
             let route = message.route.as_ref();
             let route = route.ok_or_else(|| Status::invalid_argument("no route"))?;
             consensus.check_route(route).map_err(Status::failed_precondition)?;
+            count_received(&consensus, &message);
             append_in::<S>(message).map_err(malformed)
         });
         ready(match accepted {
@@ -308,6 +311,7 @@ async fn receive<S: StateMachine>(
     let forwarded = async {
         let mut next = Some(first);
         while let Some(chunk) = next {
+            count_received(consensus, &chunk);
             if chunks.send(chunk).await.is_err() {
                 // The disk side ended; it says why.
                 break;
@@ -329,6 +333,10 @@ async fn receive<S: StateMachine>(
     let installed = installed.map_err(|fatal| std::io::Error::other(fatal.to_string()))?;
     consensus.on_stage(Stage::SnapshotReceived, begun.elapsed());
     Ok(installed.vote)
+}
+
+fn count_received<S: StateMachine>(consensus: &Consensus<S>, message: &impl Message) {
+    consensus.on_stage(Stage::Received(message.encoded_len()), Duration::ZERO);
 }
 
 fn append_in<S: StateMachine>(

@@ -24,6 +24,10 @@ pub enum Stage {
     SnapshotReceived,
     /// A member took up the log over a new stream.
     LogTakenUp,
+    /// This node sent so many bytes of the log or of a snapshot.
+    Sent(usize),
+    /// It received so many.
+    Received(usize),
 }
 
 /// Told how long each stage took. Called on the path of every entry, so it must be quick.
@@ -32,6 +36,17 @@ pub type OnStage = Arc<dyn Fn(Stage, Duration) + Send + Sync>;
 /// For whoever does not want to know.
 pub fn unwatched() -> OnStage {
     Arc::new(|_, _| {})
+}
+
+/// Tells how long the messages are that this node sends.
+pub(crate) struct Meter(pub OnStage);
+
+impl Meter {
+    /// Passes one on.
+    pub fn sent<M: prost::Message>(&self, message: M) -> M {
+        (self.0)(Stage::Sent(message.encoded_len()), Duration::ZERO);
+        message
+    }
 }
 
 /// When this node proposed an entry. It is no part of the entry: other nodes, and this one after a

@@ -455,6 +455,8 @@ fn on_stage(telemetry: &Arc<Metrics>) -> OnStage {
             Stage::SnapshotSent => counters.sync_full.increment(),
             Stage::SnapshotReceived => counters.snapshots_received.increment(),
             Stage::LogTakenUp => counters.sync_partial_ok.increment(),
+            Stage::Sent(bytes) => counters.replication_output_bytes.add(bytes as u64),
+            Stage::Received(bytes) => counters.replication_input_bytes.add(bytes as u64),
         }
     })
 }

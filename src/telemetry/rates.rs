@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 const SAMPLES: usize = 16;
+const RATES: usize = 5;
 
 /// Samples the rates of `metrics` for as long as the node runs.
 pub async fn follow(metrics: Arc<Metrics>) {
@@ -26,14 +27,14 @@ pub struct Rates(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    totals: [u64; 3],
-    samples: [[f64; 3]; SAMPLES],
+    totals: [u64; RATES],
+    samples: [[f64; RATES]; SAMPLES],
     next: usize,
 }
 
 impl Rates {
     /// Takes over totals that were reached `elapsed` after the last ones.
-    pub fn sample(&self, totals: [u64; 3], elapsed: Duration) {
+    pub fn sample(&self, totals: [u64; RATES], elapsed: Duration) {
         let mut state = self.0.lock();
         let seconds = elapsed.as_secs_f64().max(1e-3);
         let last = std::mem::replace(&mut state.totals, totals);
@@ -57,6 +58,16 @@ impl Rates {
     /// Bytes written to clients per second.
     pub fn output_bytes(&self) -> f64 {
         self.average(2)
+    }
+
+    /// Bytes of replication received per second.
+    pub fn replication_input_bytes(&self) -> f64 {
+        self.average(3)
+    }
+
+    /// Bytes of replication sent per second.
+    pub fn replication_output_bytes(&self) -> f64 {
+        self.average(4)
     }
 
     fn average(&self, which: usize) -> f64 {

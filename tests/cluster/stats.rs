@@ -137,3 +137,15 @@ fn large_values_are_counted_until_their_rows_are_deleted() {
     cluster.wait_for("their deletion", |_| node.number("lazyfree_pending_objects") == 0);
     assert_eq!(node.number("lazyfreed_objects"), 2);
 }
+
+#[test]
+fn bytes_of_replication_are_counted_at_both_ends() {
+    let cluster = Cluster::start(2);
+    let leader = cluster.await_leader();
+    cluster.nodes[leader].ask(&["SET", "k", &"x".repeat(1_000_000)]);
+    for (node, way) in [(leader, "output"), (1 - leader, "input")] {
+        let (node, rate) = (&cluster.nodes[node], format!("instantaneous_{way}_repl_kbps"));
+        assert_eq!(node.number(&format!("total_net_repl_{way}_bytes")) / 1_000_000, 1);
+        cluster.wait_for("a rate", |_| node.info(&rate) != "0.00");
+    }
+}

@@ -21,7 +21,7 @@ use super::{Manifest, SnapshotDir};
 use crate::beside::blocking;
 use crate::convert::{required_vote, vote_out};
 use crate::options::Options;
-use crate::stage::{OnStage, Stage};
+use crate::stage::{Meter, OnStage, Stage};
 use crate::types::Vote;
 
 /// Chunks between the disk and the network.
@@ -71,6 +71,7 @@ pub(crate) async fn send(
         bytes_per_second: options.snapshot_bytes_per_second,
         idle: options.idle_timeout,
         chunks,
+        meter: Meter(on_stage.clone()),
     };
     let producer = tokio::spawn(producer.run(wants.files));
     let abort = producer.abort_handle();
@@ -116,6 +117,7 @@ struct Producer {
     bytes_per_second: Option<u64>,
     idle: Duration,
     chunks: mpsc::Sender<SnapshotChunk>,
+    meter: Meter,
 }
 
 impl Producer {
@@ -149,7 +151,7 @@ impl Producer {
 
     async fn ship(&self, mut chunk: SnapshotChunk) -> Result<(), SendError> {
         chunk.route = Some(self.route.clone());
-        match timeout(self.idle, self.chunks.send(chunk)).await {
+        match timeout(self.idle, self.chunks.send(self.meter.sent(chunk))).await {
             Ok(Ok(())) => Ok(()),
             // The call is over; its answer says why.
             Ok(Err(_)) => std::future::pending().await,

@@ -70,25 +70,23 @@ fn disconnections(metrics: &Metrics) -> [Field; 2] {
 fn traffic(metrics: &Metrics) -> Vec<Field> {
     let (counters, rates) = (&metrics.counters, &metrics.rates);
     let kib = |bytes: f64| format!("{:.2}", bytes / 1024.0);
-    let mut fields = vec![
+    vec![
         field("total_connections_received", counters.connections_received.since_reset()),
         field("total_commands_processed", counters.commands_processed.since_reset()),
         field("instantaneous_ops_per_sec", rates.operations().round()),
         field("total_net_input_bytes", counters.net_input_bytes.since_reset()),
         field("total_net_output_bytes", counters.net_output_bytes.since_reset()),
-    ];
-    fields.extend(zeros(["total_net_repl_input_bytes", "total_net_repl_output_bytes"]));
-    fields.extend([
+        field("total_net_repl_input_bytes", counters.replication_input_bytes.since_reset()),
+        field("total_net_repl_output_bytes", counters.replication_output_bytes.since_reset()),
         field("instantaneous_input_kbps", kib(rates.input_bytes())),
         field("instantaneous_output_kbps", kib(rates.output_bytes())),
-        field("instantaneous_input_repl_kbps", "0.00"),
-        field("instantaneous_output_repl_kbps", "0.00"),
+        field("instantaneous_input_repl_kbps", kib(rates.replication_input_bytes())),
+        field("instantaneous_output_repl_kbps", kib(rates.replication_output_bytes())),
         field("rejected_connections", counters.connections_rejected.since_reset()),
         field("sync_full", counters.sync_full.since_reset()),
         field("sync_partial_ok", counters.sync_partial_ok.since_reset()),
         field("sync_partial_err", counters.sync_partial_err.since_reset()),
-    ]);
-    fields
+    ]
 }
 
 fn keys(metrics: &Metrics, store: &storage::Stats) -> Vec<Field> {
