@@ -12,12 +12,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use proto::node::v1::Publication;
-use storage::{Message, Touched};
+use storage::{Message, Misses, Touched};
 use tokio::sync::Notify;
 use tokio::task::coop;
 
-use super::{Server, reads};
-use crate::commands::{Command, events};
+use super::Server;
+use crate::commands::events;
 use crate::config::{EventClasses, Live};
 use crate::telemetry::Metrics;
 
@@ -90,22 +90,13 @@ pub async fn publish_events(server: Arc<Server>) {
     }
 }
 
-/// Publishes `keymiss` for the keys of a read that was just answered. They are looked up once
-/// more, so that reads themselves need not keep what they have missed.
-pub async fn publish_misses(server: &Server, db: u32, command: &Command, request: &[Bytes]) {
-    let (classes, replica) =
-        (server.config.now().server.keyspace_events, server.replica.load_full());
-    // A script need not read the keys that it declares.
-    let keys: Vec<_> =
-        command.keys_of(request).filter(|_| !command.is_script()).map(|(key, _)| key).collect();
-    for key in keys {
-        if let Ok(Ok(None)) = reads::of_key(&replica, db, |view| view.header(key)).await {
-            for message in messages(classes, db, key, "keymiss") {
-                replica.broadcast.send(&message);
-                server.tell(&message);
-            }
+/// Publishes `keymiss` for what a read has not found.
+pub fn publish_misses(server: &Server, misses: impl IntoIterator<Item = Misses>) {
+    for (db, key) in misses.into_iter().flat_map(|misses| misses.keys) {
+        for message in messages(server.config.now().server.keyspace_events, db, &key, "keymiss") {
+            server.replica.load().broadcast.send(&message);
+            server.tell(&message);
         }
-        coop::consume_budget().await;
     }
 }
 

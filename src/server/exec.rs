@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 use tokio::task::coop;
 
 use super::connection::Connection;
-use super::events::{publish_misses, wants_misses};
+use super::events::publish_misses;
 use super::limits::ELEMENTS_MAX;
 use super::long::Turn;
 use super::long_reads::{self, Outlet};
@@ -57,11 +57,14 @@ impl Connection {
             Some(item) => {
                 let replica = self.server.replica.load_full();
                 let recheck = |reply| self.server.recheck_item(&self.client, item).map(|_| reply);
-                match reads::transaction(&replica, item, self.client.touches())
+                match reads::transaction(&self.server, &replica, item, self.client.touches())
                     .await
                     .and_then(recheck)
                 {
-                    Ok(Some(reply)) => reply,
+                    Ok(Some((reply, misses))) => {
+                        publish_misses(&self.server, misses);
+                        reply
+                    }
                     Ok(None) => return self.read_at_length(&replica, exec, item).await,
                     Err(error) => Reply::Error(error),
                 }
@@ -73,9 +76,6 @@ impl Connection {
             return Ok(());
         };
         self.account_exec(exec, self.wire.took(begun));
-        if !exec.writes && wants_misses(&self.server) {
-            Box::pin(publish_all_misses(&self.server, self.session.db(), exec)).await;
-        }
         let mut locals = Vec::with_capacity(exec.locals.len());
         let session = &mut self.session;
         answer_locals(&self.server, &self.client, session, exec, &mut locals).await;
@@ -179,13 +179,6 @@ impl Connection {
             self.reply(&Reply::Error(error));
         }
         Ok(())
-    }
-}
-
-async fn publish_all_misses(server: &Server, mut db: u32, exec: &Exec) {
-    for (command, request) in Vec::from_iter(exec.requests()) {
-        db = commands::selects(command, request).unwrap_or(db);
-        publish_misses(server, db, command, request).await;
     }
 }
 

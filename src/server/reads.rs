@@ -16,7 +16,7 @@ use bytes::{Bytes, BytesMut};
 use proto::log::v1::Item;
 use raft::ReadError;
 use resp::{Protocol, Reply, ReplyError, ReplyWriter};
-use storage::{Lookups, View};
+use storage::{Lookups, Misses, View};
 
 use super::events::{publish_misses, wants_misses};
 use super::long_reads::{self, Outlet};
@@ -129,11 +129,6 @@ impl Reading<'_> {
         for caller in queries.iter().filter_map(|query| query.caller.as_deref()) {
             self.server.access().note_scripts(Some(self.wire.client()), caller);
         }
-        if wants_misses(self.server) {
-            for Query { command, request, db, .. } in queries {
-                Box::pin(publish_misses(self.server, *db, command, request)).await;
-            }
-        }
         Ok(())
     }
 
@@ -221,6 +216,7 @@ impl Reading<'_> {
             view.set_caller(asked.caller.clone());
             view.set_author(asked.author);
             view.count_uses(asked.touches);
+            view.keep_misses(wants_misses(&server));
             let given = outlet.write(protocol, |out| match control {
                 Some(control) => {
                     control.give(view, asked.command, &asked.request, rand::random(), out)
@@ -228,6 +224,7 @@ impl Reading<'_> {
                 None => asked.command.give(view, &asked.request, rand::random(), out),
             });
             count(&server, view.lookups());
+            publish_misses(&server, view.take_misses());
             if let Some(calls) = view.take_calls() {
                 server.observers.tracking.invalidate_script_reads(&calls, declared_keys(&asked));
                 report_calls(&server, &calls);
@@ -258,16 +255,18 @@ fn keys_to_fetch<'r>(requests: impl Iterator<Item = &'r [Bytes]>) -> Vec<Bytes> 
 /// # Errors
 /// When there is no leader with a quorum.
 pub async fn transaction(
+    server: &Server,
     replica: &Replica,
     item: &Item,
     touches: bool,
-) -> Result<Option<Reply>, ReplyError> {
+) -> Result<Option<(Reply, Option<Misses>)>, ReplyError> {
     barrier(replica).await?;
     let keys = || keys_to_fetch(item.requests.iter().map(|request| &request.args[..]));
     let answer = |view: &mut View<'_>| {
         view.count_uses(touches);
+        view.keep_misses(wants_misses(server));
         let answer = keyspace::read_transaction(view, item, rand::random());
-        answer.unwrap_or_else(|error| reply_of(view, error))
+        (answer.unwrap_or_else(|error| reply_of(view, error)), view.take_misses())
     };
     Looks::new(replica).until_told(item.db, keys, answer).await
 }
@@ -326,7 +325,9 @@ fn unreadable(error: &ReadError) -> ReplyError {
 fn look(server: &Server, looks: &mut Looks<'_>, queries: &[Query], protocol: Protocol) -> Look {
     let seed: u64 = rand::random();
     let mut replies = Vec::with_capacity(queries.len().min(LOOK_STEPS as usize / 500));
+    let mut misses = Vec::new();
     let then = looks.look(queries[0].db, |view| {
+        view.keep_misses(wants_misses(server));
         let (mut then, mut lookups) = (Next::Look, Lookups::default());
         for query in queries {
             if query.db != view.db() {
@@ -346,6 +347,9 @@ fn look(server: &Server, looks: &mut Looks<'_>, queries: &[Query], protocol: Pro
             replies.push(reply);
             // Only now: what is asked again is counted then.
             lookups = view.lookups();
+            if let Some(more) = view.take_misses() {
+                misses.push(more);
+            }
             if let Some(calls) = view.take_calls() {
                 server.observers.tracking.remember_script_reads(&calls);
                 report_calls(server, &calls);
@@ -357,6 +361,7 @@ fn look(server: &Server, looks: &mut Looks<'_>, queries: &[Query], protocol: Pro
         count(server, lookups);
         then
     });
+    publish_misses(server, misses);
     let then = match then {
         // It did not fit behind others, and may fit into a look of its own.
         Next::Long if !replies.is_empty() => Next::Look,

@@ -87,7 +87,7 @@ pub use strings::LongString;
 pub use touched::{Change, EXPIRED, Message, Touched};
 pub use txn::{Restrictions, Savepoint, Txn, TxnRng};
 pub use usage::Usage;
-pub use view::{Lookups, View};
+pub use view::{Lookups, Misses, View};
 
 /// Milliseconds since 1970, or a span of them.
 pub type Millis = u64;

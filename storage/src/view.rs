@@ -50,6 +50,8 @@ pub struct View<'a> {
     lookups: Cell<Lookups>,
     /// Boxed, since views are made often and few have any.
     calls: RefCell<Option<Box<Calls>>>,
+    /// None, unless they are asked for.
+    misses: Option<RefCell<Misses>>,
     steps: Steps,
     author: u64,
     caller: Option<Arc<dyn Any + Send + Sync>>,
@@ -62,6 +64,25 @@ pub struct Lookups {
     pub hits: u64,
     /// Keys that were not.
     pub misses: u64,
+}
+
+/// Keys that were looked up in vain, as many as fit into a limit.
+#[derive(Debug, Default)]
+pub struct Misses {
+    /// Each with its database, in order.
+    pub keys: Vec<(u32, Bytes)>,
+    bytes: usize,
+}
+
+impl Misses {
+    const BYTES_MAX: usize = 1 << 20;
+
+    fn note(&mut self, db: u32, key: &[u8]) {
+        if self.bytes < Self::BYTES_MAX {
+            self.bytes += key.len() + size_of::<(u32, Bytes)>();
+            self.keys.push((db, Bytes::copy_from_slice(key)));
+        }
+    }
 }
 
 enum Source<'a> {
@@ -97,6 +118,7 @@ impl<'a> View<'a> {
             needs_time: Cell::new(false),
             lookups: Cell::default(),
             calls: RefCell::default(),
+            misses: None,
             steps: Steps::default(),
             author: 0,
             caller: None,
@@ -179,6 +201,16 @@ impl<'a> View<'a> {
         self.lookups.get()
     }
 
+    /// Says whether keys that are not found are kept for [`View::take_misses`].
+    pub fn keep_misses(&mut self, keeps: bool) {
+        self.misses = keeps.then(RefCell::default);
+    }
+
+    /// Those since this was last asked, if they are kept.
+    pub fn take_misses(&self) -> Option<Misses> {
+        self.misses.as_ref().map(RefCell::take)
+    }
+
     /// Says whether to read a value is a use of its key ([`View::usage`]), and returns whether it was. At first
     /// it is so in a transaction only.
     pub fn count_uses(&self, counts: bool) -> bool {
@@ -217,7 +249,7 @@ impl<'a> View<'a> {
     /// A number that changes whenever what a key holds does; 0 if there is no such key. It is the log index
     /// of the last change, unless fields of a hash have expired since.
     pub fn version(&self, key: &[u8]) -> Result<u64> {
-        let Some((row, entry)) = self.entry(key)? else { return Ok(0) };
+        let Some((row, entry)) = self.find(key, false)? else { return Ok(0) };
         let expired = match entry.header.fields {
             Some(fields) if fields.have_passed(self.now()) => self.expired_fields(&row, &entry)?,
             _ => 0,
@@ -283,6 +315,9 @@ impl<'a> View<'a> {
         let Lookups { hits, misses } = self.lookups.get();
         let hit = u64::from(found.is_some());
         self.lookups.set(Lookups { hits: hits + hit, misses: misses + 1 - hit });
+        if let (None, Some(misses)) = (&found, &self.misses) {
+            misses.borrow_mut().note(self.db(), key);
+        }
         Ok(found)
     }
 

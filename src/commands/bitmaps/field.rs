@@ -113,7 +113,9 @@ impl Parse for BitFieldReadOnly {
 impl Read for BitFieldReadOnly {
     fn read(&self, view: &View<'_>) -> Result<Reply> {
         // The type is wrong even where nothing is asked for.
-        view.string_len(&self.key)?;
+        if view.string_len(&self.key)? == 0 {
+            return Ok(Reply::Array(vec![Reply::Integer(0); self.operations.len()]));
+        }
         let mut replies = Vec::with_capacity(self.operations.len());
         for operation in &self.operations {
             let bytes = view.string_range(&self.key, operation.window())?;
