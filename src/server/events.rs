@@ -17,12 +17,14 @@ use tokio::sync::Notify;
 use tokio::task::coop;
 
 use super::Server;
-use crate::commands::events;
+use crate::commands::{Event, events};
 use crate::config::{EventClasses, Live};
 use crate::telemetry::Metrics;
 
 /// What a change takes in memory beside its key.
 const CHANGE_BYTES: usize = size_of::<storage::Change>();
+
+const KEY_MISS: Event = Event { name: "keymiss", class: 'm' };
 
 /// Changes on their way from the log to subscribers.
 pub struct Events {
@@ -76,12 +78,7 @@ pub async fn publish_events(server: Arc<Server>) {
         waiting.filled.notified().await;
         let Queue { changes, .. } = std::mem::take(&mut *waiting.queue.lock());
         for (touched, classes) in changes {
-            for (key, change) in touched.changes() {
-                let asked = events(change).filter(|event| classes.has(event.class));
-                let messages = asked.flat_map(|it| messages(classes, change.db, key, it.name));
-                messages.for_each(|message| _ = server.tell(&message));
-                coop::consume_budget().await;
-            }
+            publish_changes(&server, &touched, classes).await;
             for Message { sharded, channel, payload } in touched.messages {
                 server.tell(&Publication { channel, message: payload, sharded });
                 coop::consume_budget().await;
@@ -90,10 +87,27 @@ pub async fn publish_events(server: Arc<Server>) {
     }
 }
 
+/// Most events have no subscriber. That is found out once for each kind, and then no message is made.
+async fn publish_changes(server: &Server, touched: &Touched, classes: EventClasses) {
+    let mut kinds: Vec<((u32, Event), Channels)> = Vec::new();
+    for (key, change) in touched.changes() {
+        for event in events(change) {
+            let kind = (change.db, event);
+            let at = kinds.iter().position(|(known, _)| *known == kind).unwrap_or_else(|| {
+                kinds.push((kind, Channels::new(classes, change.db, event).heard_at(server)));
+                kinds.len() - 1
+            });
+            kinds[at].1.messages(key).for_each(|message| _ = server.tell(&message));
+        }
+        coop::consume_budget().await;
+    }
+}
+
 /// Publishes `keymiss` for what a read has not found.
 pub fn publish_misses(server: &Server, misses: impl IntoIterator<Item = Misses>) {
     for (db, key) in misses.into_iter().flat_map(|misses| misses.keys) {
-        for message in messages(server.config.now().server.keyspace_events, db, &key, "keymiss") {
+        let channels = Channels::new(server.config.now().server.keyspace_events, db, KEY_MISS);
+        for message in channels.messages(&key) {
             server.replica.load().broadcast.send(&message);
             server.tell(&message);
         }
@@ -102,22 +116,43 @@ pub fn publish_misses(server: &Server, misses: impl IntoIterator<Item = Misses>)
 
 /// Whether `keymiss` is asked for.
 pub fn wants_misses(server: &Server) -> bool {
-    server.config.now().server.keyspace_events.has('m')
+    server.config.now().server.keyspace_events.has(KEY_MISS.class)
 }
 
-/// An event on the channel of its key and on that of its name, as far as those are asked for.
-fn messages<'a>(
-    classes: EventClasses,
-    db: u32,
-    key: &'a [u8],
-    event: &'a str,
-) -> impl Iterator<Item = Publication> {
-    let kinds =
-        [('K', "keyspace", key, event.as_bytes()), ('E', "keyevent", event.as_bytes(), key)];
-    kinds.into_iter().filter(move |kind| classes.has(kind.0)).map(
-        move |(_, kind, about, message)| {
-            let channel = [format!("__{kind}@{db}__:").as_bytes(), about].concat().into();
-            Publication { channel, message: Bytes::copy_from_slice(message), sharded: false }
-        },
-    )
+/// Where one kind of event in one database is published.
+struct Channels {
+    event: &'static str,
+    /// What the channel of each key begins with.
+    of_keys: Option<Bytes>,
+    of_event: Option<Bytes>,
+}
+
+impl Channels {
+    /// Those that are asked for.
+    fn new(classes: EventClasses, db: u32, Event { name, class }: Event) -> Self {
+        let is_asked = |letter| classes.has(letter) && classes.has(class);
+        Self {
+            event: name,
+            of_keys: is_asked('K').then(|| format!("__keyspace@{db}__:").into()),
+            of_event: is_asked('E').then(|| format!("__keyevent@{db}__:{name}").into()),
+        }
+    }
+
+    /// Those of them that may have subscribers at this node.
+    fn heard_at(self, server: &Server) -> Self {
+        let heard = |prefix: Option<Bytes>| prefix.filter(|it| server.pubsub.may_have_audience(it));
+        Self { of_keys: heard(self.of_keys), of_event: heard(self.of_event), ..self }
+    }
+
+    fn messages(&self, key: &[u8]) -> impl Iterator<Item = Publication> {
+        let of_key =
+            self.of_keys.iter().map(move |it| ([&it[..], key].concat().into(), self.event.into()));
+        let of_event =
+            self.of_event.iter().map(move |it| (it.clone(), Bytes::copy_from_slice(key)));
+        of_key.chain(of_event).map(|(channel, message)| Publication {
+            channel,
+            message,
+            sharded: false,
+        })
+    }
 }

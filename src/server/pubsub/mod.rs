@@ -53,6 +53,11 @@ impl PubSub {
         count
     }
 
+    /// False only if no channel that begins so has a subscriber.
+    pub fn may_have_audience(&self, prefix: &Bytes) -> bool {
+        self.subscriptions.read().may_have_audience(prefix)
+    }
+
     /// Carries out SUBSCRIBE or a relative of it. `confirm` gets a confirmation of each name, and one if there is
     /// none.
     pub async fn change(

@@ -45,9 +45,13 @@ impl Patterns {
 
     /// Those that match a channel.
     pub fn matching(&self, channel: &[u8]) -> Vec<&Bytes> {
+        self.candidates(channel).filter(|pattern| resp::glob(pattern, channel, false)).collect()
+    }
+
+    /// Those that begin as a channel does.
+    pub fn candidates<'p>(&'p self, channel: &[u8]) -> impl Iterator<Item = &'p Bytes> {
         let beginnings = self.lengths.keys().map_while(|length| channel.get(..*length));
-        let alike = beginnings.filter_map(|beginning| self.by_beginning.get(beginning));
-        alike.flatten().filter(|pattern| resp::glob(pattern, channel, false)).collect()
+        beginnings.filter_map(|beginning| self.by_beginning.get(beginning)).flatten()
     }
 }
 

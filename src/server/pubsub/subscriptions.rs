@@ -92,6 +92,15 @@ impl Subscriptions {
         to_channel.into_iter().chain(to_patterns)
     }
 
+    /// False only if no channel that begins so has a subscriber.
+    pub fn may_have_audience(&self, prefix: &Bytes) -> bool {
+        let next = |topic: Topic| self.names[topic as usize].range::<Bytes, _>(prefix..).next();
+        let has_longer = |topic| next(topic).is_some_and(|(name, _)| name.starts_with(prefix));
+        has_longer(Topic::Channel)
+            || has_longer(Topic::Pattern)
+            || self.patterns.candidates(prefix).next().is_some()
+    }
+
     /// How many names of each topic have subscribers.
     pub fn counts(&self) -> [usize; 3] {
         self.names.each_ref().map(BTreeMap::len)
@@ -169,6 +178,20 @@ mod tests {
         assert!(told(&all, "old", false).is_empty());
         assert_eq!((one.subscriptions(), other.subscriptions()), ([1, 2, 0], [0, 1, 1]));
         assert_eq!((all.counts(), all.clients()), ([1, 2, 1], 2));
+    }
+
+    #[test]
+    fn no_audience_of_a_prefix_is_overlooked() {
+        let [client] = clients();
+        let channels = [("ab", true), ("abc", true), ("a", false), ("b", false)];
+        let patterns = [("*", true), ("a?c", true), ("abc*", true), ("ac*", false)];
+        for (topic, cases) in [(Topic::Channel, channels), (Topic::Pattern, patterns)] {
+            for (name, expected) in cases {
+                let mut all = Subscriptions::default();
+                all.add(&client, topic, name.as_bytes());
+                assert_eq!(all.may_have_audience(&"ab".into()), expected, "{name}");
+            }
+        }
     }
 
     #[test]
