@@ -133,9 +133,13 @@ impl Tracking {
 pub fn cached_keys<'r>(
     requests: impl IntoIterator<Item = (&'static Command, &'r [Bytes])>,
 ) -> Vec<&'r Bytes> {
-    let reads =
-        requests.into_iter().filter(|(command, _)| command.is_read() || command.is_script());
-    reads.flat_map(|(command, request)| command.keys_of(request)).map(|(key, _)| key).collect()
+    let requests = requests.into_iter();
+    let mut keys = Vec::with_capacity(requests.size_hint().0);
+    let reads = requests.filter(|(command, _)| command.is_read() || command.is_script());
+    reads
+        .flat_map(|(command, request)| command.keys_of(request))
+        .for_each(|(key, _)| keys.push(key));
+    keys
 }
 
 /// CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO.

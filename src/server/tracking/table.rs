@@ -73,7 +73,7 @@ impl Table {
 
     /// A client reads keys.
     pub fn remember(&mut self, id: u64, keys: &[&Bytes]) {
-        keys.iter().for_each(|key| self.readers.add(key, id));
+        self.readers.add_all(keys, id);
     }
 
     /// The client that an author is, if it is at this node and its reads are remembered.
