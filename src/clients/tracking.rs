@@ -25,6 +25,7 @@ pub struct TrackingMode {
     has_opted: AtomicBool,
     is_redirect_broken: AtomicBool,
     author: AtomicU64,
+    times_turned_off: AtomicU64,
 }
 
 impl TrackingMode {
@@ -58,6 +59,7 @@ impl TrackingMode {
     pub fn turn_off(&self) {
         *self.options.lock() = TrackingOptions::default();
         self.author.store(0, Relaxed);
+        self.times_turned_off.fetch_add(1, Relaxed);
         for flag in [&self.is_on, &self.has_opted, &self.is_redirect_broken] {
             flag.store(false, Relaxed);
         }
@@ -102,6 +104,11 @@ impl TrackingMode {
             let TrackingOptions { broadcast, opt_in, opt_out, .. } = *self.options.lock();
             !broadcast && if self.has_opted() { !opt_out } else { !opt_in }
         }
+    }
+
+    /// If they are: a number that stays the same for as long as they are not forgotten by turning tracking off.
+    pub fn period(&self) -> Option<u64> {
+        self.tracks_reads().then(|| self.times_turned_off.load(Relaxed))
     }
 
     /// What marks the writes of this connection in the log: 0, unless it has asked for NOLOOP.

@@ -37,11 +37,10 @@ impl Connection {
     pub(super) async fn exec(&mut self, exec: Exec) -> io::Result<()> {
         let exec = Arc::new(exec);
         let keys = || cached_keys(exec.requests());
-        let was_tracked = self.client.tracking.tracks_reads();
+        let remembered_in = self.client.tracking.period();
         self.server.observers.tracking.remember(&self.client, keys).await;
         self.answer_exec(&exec).await?;
-        let began_anew = || exec.locals.iter().any(|step| step.command.name == "client|tracking");
-        if self.client.tracking.tracks_reads() && (!was_tracked || began_anew()) {
+        if self.client.tracking.period().is_some_and(|period| Some(period) != remembered_in) {
             // The transaction itself has asked for that, which the node heard after the keys were read.
             self.server.observers.tracking.invalidate_for(&self.client, &keys());
         }
