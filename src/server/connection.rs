@@ -320,7 +320,7 @@ impl Connection {
                 self.flush().await?;
                 Box::pin(self.plan_by_latest_user(command, request)).await
             }
-            Ok(command) => self.session.plan_command(command, request, &*self.server),
+            Ok(command) => self.session.plan(command, request, &*self.server),
             Err(unknown) => self.session.refuse(unknown),
         })
     }

@@ -1,7 +1,7 @@
 //! A connection's state, and what each of its requests asks for.
 //!
 //! [`Session::plan`] decides without I/O; the connection carries the plan out. The gates a request
-//! passes stand here in order: known and well-formed, authenticated, permitted to its user, allowed to a
+//! passes stand here in order: well-formed, authenticated, permitted to its user, allowed to a
 //! subscriber, not inside MULTI, not refused for a script, known to every member of the cluster.
 
 mod transaction;
@@ -19,7 +19,7 @@ use crate::clients::Client;
 use crate::clock::now;
 use crate::commands::acl::{Caller, Context, Credentials, Denial, User, Users};
 use crate::commands::verbs::{AdminVerb, Subscription};
-use crate::commands::{self, Args, Command, Handler, Wait};
+use crate::commands::{Args, Command, Handler, Wait};
 
 use transaction::Transaction;
 pub use transaction::{Exec, LocalStep};
@@ -90,7 +90,7 @@ pub trait Gatekeeper {
     fn role(&self) -> &'static str;
     /// The feature level that the log has reached here.
     fn level(&self) -> u32;
-    /// See [`commands::scripting::is_query`].
+    /// See [`crate::commands::scripting::is_query`].
     fn is_query(&self, command: &Command, request: &[Bytes]) -> bool;
 }
 
@@ -195,16 +195,8 @@ impl Session {
         !self.is_silent && !is_skipped
     }
 
-    /// Decides what a request asks for.
-    pub fn plan(&mut self, request: Request, gate: &dyn Gatekeeper) -> Plan {
-        match commands::find(&request) {
-            Ok(command) => self.plan_command(command, request, gate),
-            Err(unknown) => self.refuse(unknown),
-        }
-    }
-
-    /// The same for a request whose command has been found.
-    pub fn plan_command(
+    /// Decides what a request for a command asks for.
+    pub fn plan(
         &mut self,
         command: &'static Command,
         request: Request,

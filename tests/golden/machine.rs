@@ -241,7 +241,10 @@ impl Link for Inside {
 
 impl Inside {
     fn request(&mut self, request: Request) {
-        let plan = self.session.plan(request, &OpenDoor);
+        let plan = match commands::find(&request) {
+            Ok(command) => self.session.plan(command, request, &OpenDoor),
+            Err(unknown) => self.session.refuse(unknown),
+        };
         let is_heard = self.session.takes_reply();
         let reply = self.carry_out(plan);
         if is_heard {

@@ -45,7 +45,7 @@ impl Connection {
             }
             None => return session.refuse(ReplyError::NoAuth),
         }
-        let plan = session.plan_command(command, request, &**server);
+        let plan = session.plan(command, request, &**server);
         if has_latest_users {
             client.login.confirm();
         }
