@@ -13,9 +13,6 @@ use super::expect::matches;
 use super::script::{Action, Flavor, Script, Step};
 use super::target::Target;
 
-/// The types Talus has, as scripts name them in `# needs:`.
-const TALUS_HAS: &[&str] = &["collections", "hashes", "lists", "sets", "sorted_sets", "streams"];
-
 /// How requests are sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
@@ -97,10 +94,6 @@ fn collect(dir: &Path, paths: &mut Vec<PathBuf>) {
 fn reason_to_skip(script: &Script, flavor: Flavor, mode: Mode) -> Option<String> {
     if !script.flavors().contains(&flavor) {
         return Some("not for this server".to_owned());
-    }
-    let lacks = |needed: &str| flavor == Flavor::Talus && !TALUS_HAS.contains(&needed);
-    if let Some(needed) = script.header("needs").filter(|needed| lacks(needed)) {
-        return Some(format!("needs {needed}"));
     }
     let resp3 = mode == Mode::Resp3;
     match (script.header("resp"), script.header("multi")) {

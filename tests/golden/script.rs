@@ -8,7 +8,6 @@
 //! # resp: 2              only in RESP2 (or 3)
 //! # multi: no            not wrapped in MULTI and EXEC
 //! # cluster: no          not on three nodes; the next line says why
-//! # needs: lists         Talus skips it until it has them
 //!
 //! > SET key "a b"        a request; words and quotes as in redis-cli
 //! OK                     its reply, as redis-cli shows it
@@ -234,7 +233,7 @@ fn parse_time(text: &str) -> Option<Duration> {
 
 /// `name: value`, or a name alone, in the comments at the top.
 fn headers(text: &str) -> Vec<(String, String)> {
-    const NAMES: [&str; 7] = ["since", "not", "talus-only", "resp", "multi", "cluster", "needs"];
+    const NAMES: [&str; 6] = ["since", "not", "talus-only", "resp", "multi", "cluster"];
     let comments = text.lines().map_while(|line| line.strip_prefix("# "));
     comments
         .filter_map(|comment| {
