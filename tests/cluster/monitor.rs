@@ -37,3 +37,21 @@ fn requests_at_all_nodes_are_shown_once_and_after_a_restart() {
     });
     heard.join().unwrap();
 }
+
+#[test]
+fn a_slow_monitor_is_disconnected_while_another_sees_everything() {
+    let cluster = Cluster::start(2);
+    let node = &cluster.nodes[0];
+    node.ask(&["CONFIG", "SET", "client-output-buffer-limit", "pubsub 1mb 0 0"]);
+    let [mut slow, mut quick] = [(); 2].map(|()| node.client().unwrap());
+    assert_eq!([&mut slow, &mut quick].map(|it| it.request(&["MONITOR"]).unwrap()), [Reply::OK; 2]);
+    let text = "x".repeat(100_000);
+    // What the kernel keeps for a client comes first.
+    let is_closed = (0..1000).any(|_| {
+        cluster.nodes[1].ask(&["ECHO", &text]);
+        assert!(hear(&mut quick).contains(&text));
+        node.log().contains("messages are not read")
+    });
+    assert!(is_closed && node.number("client_output_buffer_limit_disconnections") == 1);
+    cluster.wait_for("its end", |_| node.number("connected_clients") == 2);
+}

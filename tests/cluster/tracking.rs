@@ -155,3 +155,28 @@ fn a_broadcast_names_only_keys_that_the_user_may_read() {
         assert_eq!(hear(&mut client), invalidation(Some(key)));
     }
 }
+
+#[test]
+fn a_change_that_comes_with_a_snapshot_invalidates_everything() {
+    let short_log = ["--set=raft.log_keep_bytes=1mb", "--set=raft.log_segment_bytes=4mb"];
+    let mut cluster = Cluster::start_with(1, &short_log);
+    // So that it never takes itself for cut off, which invalidates everything, too.
+    cluster.join(&["--replica", "--set=raft.read_timeout_ms=60000"]);
+    cluster.await_health();
+    let mut client = track(&cluster.nodes[1], &[]);
+    assert_eq!(client.request(&["GET", "k"]).unwrap(), Reply::Null);
+    cluster.nodes[1].freeze();
+    let (leader, large) = (&cluster.nodes[0], "v".repeat(1 << 20));
+    let fill =
+        || (0..10).for_each(|_| assert_eq!(leader.ask(&["SET", "large", &large]), Reply::OK));
+    fill();
+    leader.ask(&["SET", "k", "v"]);
+    let changed = leader.number("raft_last_log_index");
+    fill();
+    assert_eq!(leader.ask(&["SAVE"]), Reply::OK);
+    cluster.wait_for("a purge", |_| leader.number("raft_purged_index") > changed);
+    cluster.nodes[1].thaw();
+    cluster.wait_for("the snapshot", |it| it.nodes[1].number("snapshots_received") > 0);
+    assert_eq!(hear(&mut client), invalidation(None));
+    assert_eq!(client.request(&["GET", "k"]).unwrap(), Reply::bulk("v"));
+}

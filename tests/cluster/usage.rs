@@ -99,3 +99,23 @@ fn the_last_keys_of_a_scan_are_no_sample_of_their_own() {
     }
     assert_eq!(node.ask(&["GET", "{k}last"]), Reply::bulk("v"));
 }
+
+#[test]
+fn only_policies_for_all_keys_evict_those_without_a_deadline() {
+    let cluster = Cluster::start(1);
+    let node = &cluster.nodes[0];
+    send(node, "MSET a v b v c v, SET hot v EX 1000, SET cold v EX 9000");
+    send(node, &["GET hot"; 500].join(", "));
+    for (policy, limit, left, gone) in [
+        ("volatile-lfu", 4, 4, "cold"),
+        ("volatile-random", 1, 3, "hot"),
+        ("allkeys-random", 1, 1, "hot"),
+    ] {
+        send(
+            node,
+            &format!("CONFIG SET storage.evict_above_keys {limit} maxmemory-policy {policy}"),
+        );
+        cluster.wait_for(policy, |_| node.ask(&["DBSIZE"]) == Reply::Integer(left));
+        assert_eq!(node.ask(&["GET", gone]), Reply::Null, "{policy}");
+    }
+}
