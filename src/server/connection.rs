@@ -261,10 +261,11 @@ impl Connection {
             self.flush_as(protocol).await?;
             *begun += planned.elapsed();
         }
-        if let Some(finished) = &mut finished
-            && !self.server.recheck_plan(&self.client, &finished.request, &mut plan).await
-        {
-            finished.ending = Ending::Rejected;
+        if let (Some(finished), Some(begun)) = (&mut finished, &mut begun) {
+            match self.server.recheck_plan(&self.client, &finished.request, &mut plan).await {
+                Some(waited) => *begun += waited,
+                None => finished.ending = Ending::Rejected,
+            }
         }
         let is_heard = self.session.takes_reply();
         if is_heard != self.wire.is_heard || protocol != self.session.protocol() {

@@ -200,12 +200,12 @@ async fn answer_locals(
     for step in &exec.locals {
         coop::consume_budget().await;
         let ready = server.before_login(client, step.command, &step.request).await;
-        let begun = now();
+        let mut begun = now();
         let mut plan = match ready {
             Ok(_turn) => session.plan_local(step, &**server),
             Err(error) => Plan::Reply(Reply::Error(error)),
         };
-        server.recheck_plan(client, &step.request, &mut plan).await;
+        begun += server.recheck_plan(client, &step.request, &mut plan).await.unwrap_or_default();
         replies.push(match plan {
             Plan::Reply(reply) => reply,
             Plan::Admin(AdminVerb::Monitor) => Reply::Error(ReplyError::Raw(

@@ -8,12 +8,14 @@
 //!   but for [`Need::LatestIfReachable`].
 //! * A new verb needs the latest users, until it is listed here.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use resp::{Reply, ReplyError};
 
 use crate::commands::acl::AclVerb;
 use crate::commands::verbs::{AdminVerb, ClusterVerb, TrackingVerb};
-use crate::server::{Client, Server, reads};
+use crate::server::{Client, Server, now, reads};
 use crate::session::Plan;
 
 /// By which users a request may be allowed.
@@ -78,18 +80,24 @@ impl Need {
 }
 
 impl Server {
-    /// Turns the plan of a request into a refusal, unless users that are new enough allow it. Returns whether they do.
+    /// Turns the plan of a request into a refusal, unless users that are new enough allow it. If they do, returns how
+    /// long they were waited for: as with a login, that is not the time of the request.
     pub(in crate::server) async fn recheck_plan(
         &self,
         client: &Client,
         request: &[Bytes],
         plan: &mut Plan,
-    ) -> bool {
-        let checked = match Need::of(plan, client) {
-            Need::Known => Ok(()),
-            need => Box::pin(self.recheck_by(need, client, request)).await,
-        };
-        checked.map_err(|error| *plan = Plan::Reply(Reply::Error(error))).is_ok()
+    ) -> Option<Duration> {
+        let need = Need::of(plan, client);
+        if need == Need::Known {
+            return Some(Duration::ZERO);
+        }
+        let begun = now();
+        if let Err(error) = Box::pin(self.recheck_by(need, client, request)).await {
+            *plan = Plan::Reply(Reply::Error(error));
+            return None;
+        }
+        Some(begun.elapsed())
     }
 
     async fn recheck_by(
