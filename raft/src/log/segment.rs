@@ -33,8 +33,11 @@ const MAGIC: &[u8; 8] = b"TALUSLOG";
 const FORMAT: u32 = 1;
 const SUFFIX: &str = ".wal";
 const SUFFIX_NEW: &str = ".new";
-/// Zeros are written and synced in pieces, so that the log's own syncs need not wait for long.
-const ZEROS_BYTES: u64 = 1 << 20;
+/// Zeros are synced in pieces, so that the log's own syncs need not wait for long.
+const ZEROS_SYNCED_BYTES: u64 = 1 << 20;
+/// And written in smaller ones: Linux caches a file in folios as large as the writes that made it, and each later
+/// write and sync goes through all blocks of its folio.
+static ZEROS: [u8; 16 << 10] = [0; _];
 
 /// What the header of a file says.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -281,15 +284,11 @@ impl Segments {
     }
 
     fn fill(&self, file: &dyn DiskFile, length: u64) -> std::io::Result<()> {
-        let zeros = vec![0; ZEROS_BYTES.min(length) as usize];
-        let mut at = 0;
-        while at < length {
-            let piece = &zeros[..ZEROS_BYTES.min(length - at) as usize];
-            file.write_at(piece, at)?;
-            at += piece.len() as u64;
-            if at < length {
+        for at in (0..length).step_by(ZEROS.len()) {
+            if at > 0 && at % ZEROS_SYNCED_BYTES == 0 {
                 file.sync()?;
             }
+            file.write_at(&ZEROS[..ZEROS.len().min((length - at) as usize)], at)?;
         }
         // Sequence 0 is no segment's.
         file.write_at(&Header { salt: self.salt, sequence: 0 }.encode(), 0)?;
