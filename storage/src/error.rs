@@ -27,9 +27,9 @@ pub enum Error {
         /// The version this program reads and writes.
         known: u32,
     },
-    /// The disk, the database or a row is damaged.
+    /// The disk, the database or a row is damaged. Boxed, so that results are small.
     #[error("storage fault: {0}")]
-    Fault(#[from] Fault),
+    Fault(#[source] Box<Fault>),
 }
 
 impl Error {
@@ -58,13 +58,20 @@ pub enum Fault {
     Stopped(String),
 }
 
+impl From<Fault> for Error {
+    #[cold]
+    fn from(fault: Fault) -> Self {
+        Self::Fault(fault.into())
+    }
+}
+
 impl From<rocksdb::Error> for Error {
     fn from(error: rocksdb::Error) -> Self {
-        Self::Fault(Fault::RocksDb(error))
+        Fault::RocksDb(error).into()
     }
 }
 
 /// A fault about bytes that cannot have been written by this program.
 pub(crate) fn damaged(what: &'static str, detail: impl Into<String>) -> Error {
-    Error::Fault(Fault::Damaged { what, detail: detail.into() })
+    Fault::Damaged { what, detail: detail.into() }.into()
 }

@@ -211,7 +211,7 @@ impl Header {
 
     /// When the key or one of its fields expires first.
     pub fn next_deadline(&self) -> Option<Millis> {
-        self.deadlines().min()
+        if self.fields.is_none() { self.deadline } else { self.deadlines().min() }
     }
 
     /// All that it tells of when something expires.

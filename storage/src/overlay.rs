@@ -92,13 +92,12 @@ impl Overlay {
         let hash = hash(row.key());
         let is_row = |&index: &u32| is(&changes[index as usize], column, row.key());
         let Some(&index) = by_key.find(hash, is_row) else {
-            row.value_mut()[at..at + 8].copy_from_slice(&new);
+            row.renumber(at, new);
             return self.put(column, hash, row);
         };
         drop(row);
         let change = &mut changes[index as usize];
-        let number = change.row.value_mut()[at..].first_chunk_mut().expect("it is in the value");
-        let before = Before::Number(at, std::mem::replace(number, new));
+        let before = Before::Number(at, change.row.renumber(at, new));
         if ![0, change.noted].contains(&self.savepoint) {
             self.undo.push(Undo { index, before });
         }
@@ -131,7 +130,7 @@ impl Overlay {
             match before {
                 Before::Row(row) => (change.row, change.noted) = (row, 0),
                 Before::Number(at, number) => {
-                    change.row.value_mut()[at..at + 8].copy_from_slice(&number);
+                    change.row.renumber(at, number);
                 }
                 Before::Nothing => {
                     let hash = change.hash;

@@ -5,14 +5,17 @@
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
-use std::sync::Arc;
 
 use bytes::Bytes;
+use triomphe::{Arc, ThinArc};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// From this length on, a value is handed out as a reference into its row; a shorter one is
 /// cheaper to copy, and then does not keep the row in memory.
 const SHARED_BYTES_MIN: usize = 2048;
+
+/// What a processor fetches from memory at once.
+pub(crate) const LINE_BYTES: usize = 64;
 
 /// The family of rows a row belongs to: one column family of RocksDB.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,19 +30,22 @@ pub(crate) enum Column {
     System,
 }
 
-/// A row, or the knowledge that there is none.
+/// A row, or the knowledge that there is none. One pointer, so that tables of rows are small.
 #[derive(Debug, Clone)]
-pub(crate) struct Row {
-    bytes: Arc<[u8]>,
+pub(crate) struct Row(ThinArc<Shape, u8>);
+
+#[derive(Debug, Clone, Copy)]
+struct Shape {
     key_len: u32,
-    present: bool,
+    is_present: bool,
 }
 
 impl Row {
     /// A row from the bytes of its key followed by those of its value.
     pub fn new(key_and_value: &[u8], key_len: usize) -> Self {
         debug_assert!(key_len <= key_and_value.len());
-        Self { bytes: key_and_value.into(), key_len: key_len as u32, present: true }
+        let shape = Shape { key_len: key_len as u32, is_present: true };
+        Self(ThinArc::from_header_and_slice(shape, key_and_value))
     }
 
     /// The same, from separate parts.
@@ -52,39 +58,59 @@ impl Row {
 
     /// The absence of a row.
     pub fn absent(key: &[u8]) -> Self {
-        Self { bytes: key.into(), key_len: key.len() as u32, present: false }
+        let shape = Shape { key_len: key.len() as u32, is_present: false };
+        Self(ThinArc::from_header_and_slice(shape, key))
     }
 
     /// Whether there is a row.
     pub fn is_present(&self) -> bool {
-        self.present
+        self.0.header.header.is_present
     }
 
     /// The row, if there is one.
     pub fn present(self) -> Option<Self> {
-        self.present.then_some(self)
+        self.is_present().then_some(self)
     }
 
     /// The row's key.
     pub fn key(&self) -> &[u8] {
-        &self.bytes[..self.key_len as usize]
+        &self.0.slice[..self.key_len()]
     }
 
     /// The row's value; empty if there is no row.
     pub fn value(&self) -> &[u8] {
-        &self.bytes[self.key_len as usize..]
+        &self.0.slice[self.key_len()..]
     }
 
-    /// The same, to be changed: in a copy, if anybody else has the row.
-    pub fn value_mut(&mut self) -> &mut [u8] {
-        &mut Arc::make_mut(&mut self.bytes)[self.key_len as usize..]
+    fn key_len(&self) -> usize {
+        self.0.header.header.key_len as usize
+    }
+
+    /// Replaces a number within the value, and returns the old one: in a copy, if anybody else has the row.
+    pub fn renumber(&mut self, at: usize, new: [u8; 8]) -> [u8; 8] {
+        if ThinArc::strong_count(&self.0) > 1 {
+            *self = Self::new(&self.0.slice, self.key_len());
+        }
+        let at = self.key_len() + at;
+        self.0.with_arc_mut(|row| {
+            let bytes = Arc::get_mut(row).expect("nobody else has it").slice_mut();
+            std::mem::replace(bytes[at..].first_chunk_mut().expect("it is in the value"), new)
+        })
+    }
+
+    /// Has the processor fetch about so many bytes of it, which may be more than it has.
+    #[inline]
+    pub fn prefetch(&self, bytes: usize) {
+        let begin = self.0.heap_ptr();
+        (0..=bytes / LINE_BYTES)
+            .for_each(|line| prefetch(begin.wrapping_byte_add(line * LINE_BYTES)));
     }
 
     /// The value from `offset` on, copied if short.
     pub fn value_from(&self, offset: usize) -> Bytes {
-        let start = self.key_len as usize + offset;
-        if self.bytes.len() - start < SHARED_BYTES_MIN {
-            return Bytes::copy_from_slice(&self.bytes[start..]);
+        let start = self.key_len() + offset;
+        if self.0.slice.len() - start < SHARED_BYTES_MIN {
+            return Bytes::copy_from_slice(&self.0.slice[start..]);
         }
         self.share().slice(start..)
     }
@@ -99,12 +125,12 @@ impl Row {
 
     /// The whole row, to hand out references into it.
     pub fn share(&self) -> Bytes {
-        Bytes::from_owner(Shared(self.bytes.clone()))
+        Bytes::from_owner(Shared(self.clone()))
     }
 
     /// Bytes this row takes in memory, with its place in a table.
     pub fn charge(&self) -> usize {
-        self.bytes.len() + 80
+        self.0.slice.len() + 80
     }
 }
 
@@ -136,15 +162,22 @@ impl PartialEq for Row {
 impl Eq for Row {}
 
 /// The owner behind a value that was handed out without a copy.
-struct Shared(Arc<[u8]>);
+struct Shared(Row);
 
 impl AsRef<[u8]> for Shared {
     fn as_ref(&self) -> &[u8] {
-        &self.0
+        &self.0.0.slice
     }
 }
 
 /// Hash of a row key, for every table in memory.
 pub(crate) fn hash(row_key: &[u8]) -> u64 {
     xxh3_64(row_key)
+}
+
+/// Has the processor fetch what is at an address, without waiting for it. A miss of its caches takes as long as
+/// several hundred instructions, and many at the same time take little longer than one.
+#[inline]
+pub(crate) fn prefetch<T>(address: *const T) {
+    branches::prefetch_read_data::<T, 0>(address);
 }

@@ -350,6 +350,8 @@ impl<'s> Txn<'s> {
         let space = self.state.root.space_or_new(db)?.id;
         let meta = RowKey::meta(space, key);
         let hash = hash(meta.bytes());
+        self.core.usage.prefetch(hash);
+        self.published.layers().for_each(|dirty| dirty.meta.prefetch(hash, meta.bytes()));
         self.steps.pay_for(|| RowId::Key(hash))?;
         let old = match self.row(Column::Meta, hash, meta.bytes())? {
             Some(row) => Some(Entry::decode(row.value()).map(|entry| (row, entry))?),

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use crate::Millis;
 use crate::error::Result;
 use crate::layout::RowKey;
-use crate::row::hash;
+use crate::row::{hash, prefetch};
 use crate::txn::Txn;
 use crate::view::View;
 
@@ -70,6 +70,12 @@ impl UsageTable {
         let owner = if count == 0 { hash as u16 } else { owner };
         let count = if owner == hash as u16 { count.saturating_add(1) } else { count - 1 };
         place.store(Word { used_s: used_s.max(now_s), owner, count }.pack(), Ordering::Relaxed);
+    }
+
+    /// Has the processor fetch what that is going to change.
+    #[inline]
+    pub fn prefetch(&self, hash: u64) {
+        prefetch(self.place(hash));
     }
 
     fn get(&self, hash: u64, now: Millis) -> Usage {

@@ -326,6 +326,7 @@ impl<'a> View<'a> {
         let Some(space) = self.space() else { return Ok(None) };
         let meta = RowKey::meta(space, key);
         let hash = hash(meta.bytes());
+        self.core.usage.prefetch(hash);
         self.steps().pay_for(|| RowId::Key(hash))?;
         let Some(row) = self.row_by_hash(Column::Meta, hash, meta.bytes())? else {
             return Ok(None);

@@ -83,6 +83,7 @@ pub(crate) fn whole_page(row: Option<Row>, steps: &Steps, home: &Home, id: u64) 
     let missing = || format!("page {id} of generation {} is missing", home.generation);
     let row = row.filter(|row| !row.value().is_empty());
     let row = row.ok_or_else(|| damaged("collection", missing()))?;
+    row.prefetch(row.value().len().min(page::PAGE_BYTES));
     steps.pay_for(|| RowId::Page(home.generation, id))?;
     steps.hold(row.value().len().saturating_sub(page::PAGE_BYTES) as u64)?;
     Ok(row)
