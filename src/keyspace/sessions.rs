@@ -21,11 +21,9 @@ use storage::{Store, Txn};
 
 /// Answers kept per session; a proposer has fewer batches than this unanswered.
 pub const ANSWERS_MAX: u64 = 256;
-/// Longer answers of a batch are not kept, in bytes: a retry then learns only that it was applied.
-const ANSWER_BYTES_MAX: usize = 64 * 1024;
-/// A reply that counts for more bytes in memory is longer than that: the shortest has three, `_\r\n`, and
-/// counts for 64.
-const HELD_BYTES_MAX: usize = ANSWER_BYTES_MAX * 64 / 3 + 64;
+/// Of one batch, about so many bytes of answers are kept. Whose answer does not fit learns from a retry only that
+/// the write was applied.
+const ANSWER_BYTES_MAX: usize = 16 << 20;
 
 const SESSIONS: &[u8] = b"session/";
 const ANSWERS: &[u8] = b"answer/";
@@ -118,17 +116,13 @@ impl Sessions {
     }
 }
 
-/// The answers of a batch as they are kept: encoded, or nothing if that is too long. What is too long is not
-/// encoded to find that out.
+/// The answers of a batch as they are kept. What is too long is not encoded to find that out.
 fn kept(answers: &[Reply]) -> Bytes {
-    let mut encoded = BytesMut::with_capacity((16 * answers.len()).min(ANSWER_BYTES_MAX));
+    let mut encoded = BytesMut::with_capacity(16 * answers.len());
     for answer in answers {
-        if answer.held_bytes() > HELD_BYTES_MAX {
-            return Bytes::new();
-        }
-        resp::encode(answer, Protocol::Node, &mut encoded);
-        if encoded.len() > ANSWER_BYTES_MAX {
-            return Bytes::new();
+        match encoded.len() + answer.held_bytes() <= ANSWER_BYTES_MAX {
+            true => resp::encode(answer, Protocol::Node, &mut encoded),
+            false => resp::encode(&Reply::Error(super::forgotten()), Protocol::Node, &mut encoded),
         }
     }
     encoded.freeze()
@@ -216,20 +210,10 @@ mod tests {
     }
 
     #[test]
-    fn answers_are_kept_if_their_encoding_is_short() {
+    fn only_the_answer_that_does_not_fit_is_forgotten() {
         let bulk = |length| Reply::bulk(vec![b'x'; length]);
-        for answers in [
-            vec![],
-            vec![Reply::Null; 21_000],
-            vec![Reply::Array(vec![Reply::Null; 21_000])],
-            vec![Reply::Array(vec![Reply::Null; 22_000])],
-            vec![bulk(60_000), bulk(5_000)],
-            vec![bulk(60_000), bulk(6_000)],
-            vec![Reply::OK, bulk(8 << 20)],
-        ] {
-            let encoded = encode_replies(&answers);
-            let expected = if encoded.len() <= ANSWER_BYTES_MAX { encoded } else { Bytes::new() };
-            assert!(kept(&answers) == expected, "of {} bytes", expected.len());
-        }
+        let answers = [bulk(10 << 20), bulk(10 << 20), bulk(100_000)];
+        let expected = [bulk(10 << 20), Reply::Error(crate::keyspace::forgotten()), bulk(100_000)];
+        assert!(kept(&answers) == encode_replies(&expected));
     }
 }
