@@ -41,6 +41,8 @@ const STEPS_MAX: u64 = 64_000;
 /// The request may turn out to need none of it.
 const TIME_MAX: Duration = Duration::from_secs(1);
 
+static CORES: LazyLock<usize> = LazyLock::new(|| available_parallelism().map_or(1, Into::into));
+
 /// What is going to be looked up.
 #[derive(Debug, Clone)]
 pub struct Lookup<'r> {
@@ -68,8 +70,6 @@ impl ReadTime {
 
     /// How many rows are best read at the same time.
     fn at_once(&self) -> usize {
-        static CORES: LazyLock<usize> =
-            LazyLock::new(|| available_parallelism().map_or(1, Into::into));
         match Duration::from_nanos(self.0.load(Ordering::Relaxed).into()) {
             mean if mean >= FROM_DISK => AT_ONCE,
             mean if mean >= FROM_FILE => AT_ONCE.min(*CORES),
@@ -87,8 +87,8 @@ impl Txn<'_> {
         let mut lookups = lookups.take_while(Lookup::is_short);
         let sample = if count >= MANY && core.readers_wanted() == 1 { SAMPLE } else { 0 };
         let are_cheap = lookups.by_ref().take(sample).all(|lookup| lookup.fetch(core));
-        if are_cheap && core.readers_wanted() > 1 {
-            fetch_all(core, &lookups.collect::<Vec<_>>(), core.readers_wanted());
+        if are_cheap && let threads @ 2.. = core.readers_wanted() {
+            fetch_all(core, &lookups.collect::<Vec<_>>(), threads);
         }
     }
 }
@@ -130,20 +130,23 @@ fn fetch_all(core: &Core, lookups: &[Lookup<'_>], threads: usize) {
             }
         }
     };
-    core.readers.get().in_place_scope(|scope| {
+    core.readers.beside_caller(threads).in_place_scope(|scope| {
         (1..threads.min(lookups.len())).for_each(|_| scope.spawn(|_| fetch()));
         fetch();
     });
 }
 
 /// Threads that wait for rows, for all stores of a node. There are none until they are needed.
+///
+/// Idle threads of a pool wake each other and look for work, so there is a small one for rows from the system's
+/// copy of files, and a large one for the disk.
 #[derive(Clone, Default)]
-pub(crate) struct Readers(Arc<OnceLock<ThreadPool>>);
+pub(crate) struct Readers(Arc<[OnceLock<ThreadPool>; 2]>);
 
 impl Readers {
-    fn get(&self) -> &ThreadPool {
-        self.0.get_or_init(|| {
-            let threads = ThreadPoolBuilder::new().num_threads(AT_ONCE);
+    fn beside_caller(&self, at_once: usize) -> &ThreadPool {
+        self.0[usize::from(at_once == AT_ONCE)].get_or_init(|| {
+            let threads = ThreadPoolBuilder::new().num_threads(at_once - 1);
             let threads = threads.thread_name(|number| format!("read-{number}"));
             threads.build().expect("a node may have a few more threads")
         })

@@ -258,6 +258,7 @@ impl Core {
     /// still holds what RocksDB has, or nothing.
     fn edits_of(&self, column: Column, hash: u64, row: &Row) -> Option<Vec<u8>> {
         let written = (column == Column::Pages).then(|| self.cached(column, hash, row.key()))??;
+        [&written, row].into_iter().for_each(collections::prefetch_page);
         collections::edits(written.value(), row.value())
     }
 
