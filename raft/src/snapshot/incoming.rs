@@ -22,8 +22,9 @@ use proto::node::v1::{SnapshotChunk, SnapshotFile};
 
 use super::{DATA, Manifest, files};
 
-/// What arrives is synced whenever this much has come: the sender waits for a disk, but never for long.
-const SYNCED_BYTES: u64 = 16 << 20;
+/// What arrives is synced whenever this much has come: the sender waits for the disk, and so do all logs on it, but
+/// never for long.
+const SYNCED_BYTES: u64 = 1 << 20;
 
 /// The directory.
 pub(crate) struct Incoming(PathBuf);
