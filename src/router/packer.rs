@@ -214,7 +214,9 @@ impl Packer {
         {
             let early = (oldest.since + GATHER_MAX).saturating_duration_since(Instant::now());
             let are_few = state.waiting_commands < ENOUGH_COMMANDS;
-            if state.in_flight > 0 && are_few && !early.is_zero() {
+            // Where rows come from files, one entry is logged while the one before is applied.
+            let is_busy = state.in_flight > usize::from(state.row_steps > 0);
+            if is_busy && are_few && !early.is_zero() {
                 return self.pump_after(early, state);
             }
             let stages = &self.inner.telemetry.write;

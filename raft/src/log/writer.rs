@@ -41,7 +41,7 @@ use crate::mutant::Mutant;
 const BUFFER_BYTES_KEPT: usize = 4 << 20;
 
 /// Who appends more has much to do meanwhile: the writer thread writes it.
-const IN_PLACE_BYTES_MAX: usize = 16 << 10;
+const IN_PLACE_BYTES_MAX: usize = 64 << 10;
 
 /// What is decided under the lock: where records go, and what every shard's state is.
 struct Core {
