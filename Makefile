@@ -35,7 +35,7 @@ REDIS_TESTS := $(CACHE)/redis-tests
 COMPAT := tests/compatibility/run.py --talus $(RELEASE)/talus --tests $(REDIS_TESTS)
 ARGS ?=
 
-.PHONY: run build test quick differential compat lint doc jepsen jepsen-full jepsen-mutants simulate bench fix
+.PHONY: run build dist test quick differential compat lint doc jepsen jepsen-full jepsen-mutants simulate bench fix
 .PHONY: setup setup-test setup-compat setup-node setup-clients setup-jepsen setup-jepsen-full setup-bench
 
 run: build
@@ -43,6 +43,13 @@ run: build
 
 build: setup
 	cargo build --locked --release --workspace
+
+# For production: faster than `build`, and takes a quarter of an hour more.
+LLVM = $(shell rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')
+dist: setup
+	$(call install,llvm-$(LLVM) redis-server redis-tools)
+	cargo build $(CARGO_FLAGS) --bins --example load
+	benches/dist.sh $(RELEASE) llvm-profdata-$(LLVM)
 
 # Everything is installed, so that a test for which something is missing fails. `make test TALUS_TEST_ALL=`
 # skips it, such as what needs root.
@@ -96,9 +103,11 @@ jepsen-mutants: build setup-jepsen-full
 	cargo build $(CARGO_FLAGS) --bins
 	$(RELEASE)/talus-jepsen mutants --talus $(MUTANTS) --out $(JEPSEN_OUT)/mutants-$(NOW) $(ARGS)
 
+# Of what `make dist` has built: make bench BUILD=dist
+BUILD ?= release
 bench: setup-bench
 	cargo build $(CARGO_FLAGS) --bins --example load
-	benches/compare.sh $(RELEASE) $(ARGS)
+	benches/compare.sh $(CARGO_TARGET_DIR)/$(BUILD) $(ARGS)
 
 fix:
 	cargo fmt --all

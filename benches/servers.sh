@@ -37,7 +37,7 @@ await() {
 clean_up() {
   local status=$?
   [ "$status" = 0 ] || tail -n 5 "$dir"/*.log >&2 || true
-  kill -9 "${pids[@]}" 2>/dev/null || true
+  kill -s "${STOP_SIGNAL:-KILL}" "${pids[@]}" 2>/dev/null || true
   wait 2>/dev/null || true
   [ "${#groups[@]}" = 0 ] || rmdir "${groups[@]}"
   rm -rf "$dir"
