@@ -206,7 +206,7 @@ slowest() {
 }
 
 # WHAT COMMAND...: prints what the command does, and the slowest hundredth of the SETs of ten others meanwhile,
-# in the worst of all times three seconds
+# taken for each three seconds: the median of those, and the worst
 beside() {
   local seconds=3 busy
   "${@:2}" >"$dir/figures" &
@@ -215,7 +215,8 @@ beside() {
     load p99_us --mode redis-set --clients 10 --addresses "$talus"
   done >"$dir/beside"
   wait "$busy"
-  print_row "$1; p99 of others, µs" "$(<"$dir/figures"); $(sort -g "$dir/beside" | tail -n 1)" – – '<= 10000'
+  print_row "$1; p99 of others, median and worst, µs" \
+    "$(<"$dir/figures"); $(median <"$dir/beside"), $(sort -g "$dir/beside" | tail -n 1)" – – '<= 10000'
 }
 
 # COMMAND FORMAT: thousands of elements a second
