@@ -130,6 +130,8 @@ impl Reply {
             + match self {
                 Reply::Bulk(bytes) | Reply::BigNumber(bytes) => bytes.len(),
                 Reply::Verbatim { text, .. } => text.len(),
+                Reply::Simple(text) => text.len(),
+                Reply::Error(ReplyError::Raw(text)) => text.len(),
                 Reply::Array(replies) | Reply::Set(replies) | Reply::Push(replies) => all(replies),
                 Reply::Map(those) | Reply::Pairs(those) | Reply::ByKey(those) => pairs(those),
                 Reply::Attribute { attributes, reply } => pairs(attributes) + reply.held_bytes(),

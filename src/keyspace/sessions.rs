@@ -130,10 +130,8 @@ fn kept(answers: &[Reply]) -> Bytes {
 
 fn answer_of(txn: &mut Txn<'_>, origin: &Origin) -> io::Result<Admission> {
     let name = answer_name(origin.node, origin.sequence);
-    Ok(match txn.get_system(&name).map_err(io::Error::other)? {
-        Some(replies) if !replies.is_empty() => Admission::Repeated(replies),
-        _ => Admission::Forgotten,
-    })
+    let replies = txn.get_system(&name).map_err(io::Error::other)?;
+    Ok(replies.map_or(Admission::Forgotten, Admission::Repeated))
 }
 
 impl Session {
