@@ -3,8 +3,14 @@
 
 use bytes::Bytes;
 
+use crate::error::Result;
+use crate::steps::Steps;
+
 /// What the requests that are kept may take together. Those beyond are only counted.
 const BYTES_MAX: usize = 256 << 10;
+/// What a key costs that is kept for tracking, and each of its bytes: a budget of 10⁹ keeps some 30 MB.
+const READ_STEPS: u64 = 2000;
+const READ_BYTE_STEPS: u64 = 32;
 
 /// The calls that were made on one transaction or view.
 #[derive(Debug, Default, Clone)]
@@ -16,7 +22,7 @@ pub struct Calls {
     lengths: Vec<usize>,
     /// The words, one behind the other: mostly nobody looks at them.
     text: Vec<u8>,
-    /// The keys that were read for authors ([`crate::Txn::set_author`]). All are kept: scripts pay for their words.
+    /// The keys that were read for authors ([`crate::Txn::set_author`]). All are kept, and paid for.
     pub reads: Vec<(u64, Bytes)>,
 }
 
@@ -36,10 +42,17 @@ impl Calls {
         }
     }
 
-    pub(crate) fn note_reads<'k>(&mut self, author: u64, keys: impl Iterator<Item = &'k Bytes>) {
-        if author != 0 {
-            self.reads.extend(keys.map(|key| (author, key.clone())));
+    pub(crate) fn note_reads<'k>(
+        &mut self,
+        author: u64,
+        keys: impl Iterator<Item = &'k Bytes>,
+        steps: &Steps,
+    ) -> Result<()> {
+        for key in keys.take_while(|_| author != 0) {
+            steps.hold(READ_STEPS + READ_BYTE_STEPS * key.len() as u64)?;
+            self.reads.push((author, key.clone()));
         }
+        Ok(())
     }
 
     /// The numbers of the commands that were called, and how often each was.

@@ -274,9 +274,9 @@ impl<'s> Txn<'s> {
     }
 
     /// A script reads keys, which matters if it has an author.
-    pub fn note_reads<'k>(&mut self, keys: impl Iterator<Item = &'k Bytes>) {
+    pub fn note_reads<'k>(&mut self, keys: impl Iterator<Item = &'k Bytes>) -> Result<()> {
         let touched = &mut self.state.touched;
-        touched.calls.note_reads(touched.author, keys);
+        touched.calls.note_reads(touched.author, keys, &self.steps)
     }
 
     /// Publishes a message along with the changes.

@@ -156,8 +156,8 @@ impl<'a> View<'a> {
     }
 
     /// As [`Txn::note_reads`].
-    pub fn note_reads<'k>(&self, keys: impl Iterator<Item = &'k Bytes>) {
-        self.calls.borrow_mut().get_or_insert_default().note_reads(self.author, keys);
+    pub fn note_reads<'k>(&self, keys: impl Iterator<Item = &'k Bytes>) -> Result<()> {
+        self.calls.borrow_mut().get_or_insert_default().note_reads(self.author, keys, self.steps())
     }
 
     /// As [`Txn::set_author`].

@@ -131,7 +131,7 @@ impl<'a, 's> ScriptHost<'a, 's> {
             Data::Committed { view, .. } => view.note_call(command.id, self.db, request),
         }
         if command.is_read() {
-            self.note_reads(command, request);
+            self.note_reads(command, request)?;
         }
         let args = &mut Args::from_script(command, request);
         match command.handler {
@@ -152,7 +152,7 @@ impl<'a, 's> ScriptHost<'a, 's> {
     }
 
     /// For CLIENT TRACKING: the keys that are read, as in Redis 7.2, and with them those declared, as before it.
-    fn note_reads(&mut self, command: &Command, request: &[Bytes]) {
+    fn note_reads(&mut self, command: &Command, request: &[Bytes]) -> Result<(), storage::Error> {
         let read = command.keys_of(request).map(|(key, _)| key);
         let keys = std::mem::take(&mut self.declared).iter().chain(read);
         match &mut self.data {

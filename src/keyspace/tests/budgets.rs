@@ -141,3 +141,12 @@ fn numbers_that_are_slow_to_round_are_charged_for_it() {
         }
     }
 }
+
+#[test]
+fn keys_that_are_kept_for_tracking_are_charged() {
+    let script = "k=('x'):rep(50000);for\ti=1,20\tdo\tredis.call('exists',k)end";
+    let plain = single(&format!("EVAL local\t{script} 0"));
+    let items = vec![plain.clone(), Item { author: 1, ..plain }];
+    let replies = replies(&mut Replica::new(0), entry(1, 20_000_000, items));
+    assert_eq!(replies.iter().map(Reply::is_error).collect::<Vec<_>>(), [false, true]);
+}
