@@ -39,3 +39,21 @@ fn keys_move_unless_they_are_refused_or_change_on_their_way() {
     });
     assert_eq!(from.ask(&["GET", "a"]), Reply::bulk("newer"));
 }
+
+#[test]
+fn a_stream_stays_whose_groups_change_on_its_way() {
+    let (source, target) = (Cluster::start(1), Cluster::start(1));
+    let (from, to) = (&source.nodes[0], &target.nodes[0]);
+    from.ask(&["XADD", "s", "*", "field", "value"]);
+    to.ask(&["CLIENT", "PAUSE", "60000", "WRITE"]);
+    std::thread::scope(|scope| {
+        let migration = scope.spawn(|| migrate(from, to, "s 0 9000"));
+        target.wait_for("the key on its way", |_| to.number("blocked_clients") == 1);
+        from.ask(&["XGROUP", "CREATE", "s", "group", "0"]);
+        to.ask(&["CLIENT", "UNPAUSE"]);
+        assert!(migration.join().unwrap().starts_with("TRYAGAIN"));
+    });
+    from.ask(&["XREADGROUP", "GROUP", "group", "worker", "STREAMS", "s", ">"]);
+    assert_eq!(migrate(from, to, "s 0 9000 REPLACE"), "OK");
+    assert_eq!(from.ask(&["EXISTS", "s"]), Reply::Integer(0));
+}

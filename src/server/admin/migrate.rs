@@ -13,11 +13,12 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use proto::log::v1::{Item, Request, Watch};
 use resp::{Reply, ReplyError, encode_request};
-use storage::View;
+use storage::{Kind, View};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
 use crate::commands::{self, Migration};
+use crate::keyspace::users::SERVER;
 use crate::server::{Client, Server, long_reads, no_room, reads};
 
 /// No target is waited for longer, whatever was asked for.
@@ -26,6 +27,8 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(600);
 const LINE_BYTES_MAX: u64 = 1024;
 /// The target must take so much within the timeout.
 const PIECE_BYTES: usize = 64 << 10;
+/// Answers null if the key has another payload.
+const DELETE_IF_SAME: &str = "if redis.sha1hex(redis.call('DUMP', KEYS[1])) == ARGV[1] then return redis.call('DEL', KEYS[1]) end";
 
 /// A key as it is sent.
 struct Dumped {
@@ -33,6 +36,8 @@ struct Dumped {
     /// 0 is for ever.
     ttl_ms: i64,
     payload: Bytes,
+    /// Of a stream, whose version does not tell of changes in its groups: the SHA-1 of the payload.
+    digest: Option<Bytes>,
 }
 
 /// MIGRATE. As in Redis, the keys that the target takes are moved even if it refuses others.
@@ -59,7 +64,7 @@ pub async fn migrate(
     let (mut outcome, mut deletions) = (Ok(()), Vec::new());
     for key in dumped {
         match target.ask(&key.restore(migration.replaces)).await? {
-            Ok(()) => deletions.push(deletion(key.watch, user)),
+            Ok(()) => deletions.push(key.deletion(user)),
             Err(refusal) => outcome = outcome.and(Err(refusal)),
         }
     }
@@ -80,7 +85,9 @@ fn dump(server: &Server, view: &mut View<'_>, key: Bytes) -> commands::Result<Op
     let (Reply::Bulk(payload), Reply::Integer(ttl_ms)) = (ask("DUMP")?, ask("PTTL")?) else {
         return Ok(None);
     };
+    let is_stream = view.header(&key)?.is_some_and(|header| header.kind == Kind::Stream);
     Ok(Some(Dumped {
+        digest: is_stream.then(|| lua::sha1_hex(&payload).to_vec().into()),
         watch: Watch { db: view.db(), version: view.version(&key)?, key },
         ttl_ms: if ttl_ms < 0 { 0 } else { ttl_ms.max(1) },
         payload: server.budget.charge_until_dropped(payload),
@@ -94,23 +101,24 @@ impl Dumped {
         request.extend(replaces.then(|| Bytes::from("REPLACE")));
         request
     }
-}
 
-fn deletion(watch: Watch, user: u64) -> Item {
-    let requests = vec![Request { args: vec!["DEL".into(), watch.key.clone()] }];
-    Item {
-        db: watch.db,
-        transaction: true,
-        watches: vec![watch],
-        requests,
-        user,
-        ..Item::default()
+    fn deletion(self, user: u64) -> Item {
+        let (db, key) = (self.watch.db, self.watch.key.clone());
+        let item = Item { db, transaction: true, watches: vec![self.watch], ..Item::default() };
+        let one = |args| vec![Request { args }];
+        let Some(digest) = self.digest else {
+            return Item { requests: one(vec!["DEL".into(), key]), user, ..item };
+        };
+        // As the server: the user need not be allowed what the script calls.
+        let script = vec!["EVAL".into(), DELETE_IF_SAME.into(), "1".into(), key, digest];
+        Item { requests: one(script), user: SERVER, ..item }
     }
 }
 
 fn check_deleted(reply: Reply) -> Result<(), ReplyError> {
     match reply {
-        Reply::Array(_) => Ok(()),
+        Reply::Array(replies) => replies.into_iter().try_for_each(check_deleted),
+        Reply::Integer(_) => Ok(()),
         Reply::Error(error) => Err(error),
         _ => Err(ReplyError::Raw(
             "TRYAGAIN a key has changed meanwhile: it stays here, and the target has an older value".into(),
