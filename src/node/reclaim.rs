@@ -45,14 +45,15 @@ pub(super) async fn run(server: Arc<Server>) {
 }
 
 async fn reclaim(server: &Server, cursors: &mut Cursors) {
-    // Keys that go meanwhile may still be in the files, and most of those that come are not yet.
-    let keys = server.replica.load().key_count();
+    let keys_before = server.replica.load().key_count();
     let is_exact = server.long.running().iter().all(|(_, time)| *time < PERIOD);
     server.replica.load().current.load().compact_soon();
     while stats(server).is_compacting {
         sleep(PERIOD).await;
     }
     let bytes = stats(server).live_file_bytes;
+    // Keys that went meanwhile may be in the files, and so may those that came. In doubt too few are evicted.
+    let keys = keys_before.max(server.replica.load().key_count());
     evict_down_to(server, cursors, |config| {
         let part = TARGET * config.storage.data_bytes_max.0 as f64 / bytes as f64;
         (is_exact && part > 0.0 && part < 1.0).then_some((part * keys as f64) as u64)

@@ -272,6 +272,12 @@ impl Rocks {
         self.estimate(column, "rocksdb.estimate-live-data-size")
     }
 
+    /// Bytes of the current files of the columns that users fill.
+    pub fn user_file_bytes(&self) -> u64 {
+        let of = |column| self.estimate(column, "rocksdb.live-sst-files-size");
+        of(Column::Meta) + of(Column::Chunks) + of(Column::Pages)
+    }
+
     fn estimate(&self, column: Column, name: &str) -> u64 {
         self.db.property_int_value_cf(self.family(column), name).ok().flatten().unwrap_or(0)
     }

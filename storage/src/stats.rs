@@ -41,7 +41,7 @@ pub struct Stats {
     pub memtable_bytes: u64,
     /// Bytes of files on disk.
     pub file_bytes: u64,
-    /// Those of them that are not only kept for readers of an older state.
+    /// Those of them that hold keys and values, and are not only kept for readers of an older state.
     pub live_file_bytes: u64,
     /// Rows that had to be asked of RocksDB.
     pub rocks_reads: u64,
@@ -74,7 +74,7 @@ impl Store {
             block_bytes: core.blocks.get_usage() as u64,
             memtable_bytes: core.rocks.property("rocksdb.cur-size-all-mem-tables"),
             file_bytes: core.rocks.property("rocksdb.total-sst-files-size"),
-            live_file_bytes: core.rocks.property("rocksdb.live-sst-files-size"),
+            live_file_bytes: core.rocks.user_file_bytes(),
             rocks_reads: count(&core.counters.rocks_reads),
             commits: count(&core.counters.commits),
             drains: count(&core.counters.drains),
