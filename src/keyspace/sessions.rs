@@ -24,6 +24,8 @@ pub const ANSWERS_MAX: u64 = 256;
 /// Of one batch, about so many bytes of answers are kept. Whose answer does not fit learns from a retry only that
 /// the write was applied.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
+/// An answer that is this short always fits: to say that it does not would save nothing.
+const SHORT_ANSWER_BYTES: usize = 256;
 
 const SESSIONS: &[u8] = b"session/";
 const ANSWERS: &[u8] = b"answer/";
@@ -120,7 +122,8 @@ impl Sessions {
 fn kept(answers: &[Reply]) -> Bytes {
     let mut encoded = BytesMut::with_capacity(16 * answers.len());
     for answer in answers {
-        match encoded.len() + answer.held_bytes() <= ANSWER_BYTES_MAX {
+        let room = ANSWER_BYTES_MAX.saturating_sub(encoded.len()).max(SHORT_ANSWER_BYTES);
+        match answer.held_bytes() <= room {
             true => resp::encode(answer, Protocol::Node, &mut encoded),
             false => resp::encode(&Reply::Error(super::forgotten()), Protocol::Node, &mut encoded),
         }
