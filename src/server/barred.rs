@@ -40,7 +40,9 @@ impl Barred {
         let again = "start it with --join and an empty --data-dir";
         match self {
             Self::Removed => {
-                format!("to use it again, {again}, or let it go on by itself with REPLICAOF NO ONE")
+                format!(
+                    "to use it again, {again}, or let it go on by itself with REPLICAOF NO ONE over loopback"
+                )
             }
             Self::Superseded => format!("remove this node from the cluster, then {again}"),
             Self::Claimed { node, .. } => {
