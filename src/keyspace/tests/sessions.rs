@@ -13,8 +13,6 @@ use crate::keyspace::{BatchOutcome, Outcome, encode_replies};
 
 /// Answers are kept for so many numbers before the last one.
 const KEPT: u64 = 256;
-/// Longer answers are not kept.
-const ANSWER_BYTES_MAX: usize = 65_536;
 
 #[derive(Default, Clone)]
 struct Session {
@@ -85,9 +83,6 @@ impl Sessions {
         let session = self.by_node.get_mut(&origin.node).unwrap();
         session.applied = origin.sequence;
         session.answers.retain(|sequence, _| sequence + KEPT > origin.sequence);
-        // An empty batch has no answers worth keeping.
-        if (1..=ANSWER_BYTES_MAX).contains(&answer.len()) {
-            session.answers.insert(origin.sequence, answer);
-        }
+        session.answers.insert(origin.sequence, answer);
     }
 }
