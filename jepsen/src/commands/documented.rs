@@ -50,6 +50,8 @@ impl Documented {
         commands.extend(of_category(client, "read")?);
         // What names no key empties a database, or moves what others judge.
         commands.retain(|command| names_key(&command.arguments));
+        // It needs a second server, and no transaction takes it.
+        commands.retain(|command| command.name != b"migrate");
         Ok(Self { commands })
     }
 
