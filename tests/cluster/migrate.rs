@@ -13,6 +13,20 @@ fn migrate(from: &Node, to: &Node, rest: &str) -> String {
     }
 }
 
+/// Begins a migration, does something while the target holds the key back, and returns the reply.
+fn migrate_while(from: &Node, target: &Cluster, rest: &str, meanwhile: impl FnOnce()) -> String {
+    let to = &target.nodes[0];
+    assert_eq!(to.ask(&["CLIENT", "PAUSE", "60000", "WRITE"]), Reply::OK);
+    std::thread::scope(|scope| {
+        let migration = scope.spawn(|| migrate(from, to, rest));
+        let is_held = || to.number("blocked_clients") > 0;
+        target.wait_for("the key on its way", |_| is_held() || migration.is_finished());
+        meanwhile();
+        to.ask(&["CLIENT", "UNPAUSE"]);
+        migration.join().unwrap()
+    })
+}
+
 #[test]
 fn keys_move_unless_they_are_refused_or_change_on_their_way() {
     let (source, target) = (Cluster::start(2), Cluster::start(1));
@@ -28,15 +42,11 @@ fn keys_move_unless_they_are_refused_or_change_on_their_way() {
     assert_eq!(migrate(from, to, "a 0 9000 COPY REPLACE"), "OK");
     assert_eq!(to.ask(&["GET", "a"]), Reply::bulk("new"));
 
-    to.ask(&["CLIENT", "PAUSE", "60000", "WRITE"]);
-    std::thread::scope(|scope| {
-        let migration = scope.spawn(|| migrate(from, to, "a 0 9000 REPLACE"));
-        target.wait_for("the key on its way", |_| to.number("blocked_clients") == 1);
+    let reply = migrate_while(from, &target, "a 0 9000 REPLACE", || {
         assert!(migrate(from, to, "a 0 50 REPLACE").starts_with("IOERR"));
         from.ask(&["APPEND", "a", "er"]);
-        to.ask(&["CLIENT", "UNPAUSE"]);
-        assert!(migration.join().unwrap().starts_with("TRYAGAIN"));
     });
+    assert!(reply.starts_with("TRYAGAIN"), "{reply}");
     assert_eq!(from.ask(&["GET", "a"]), Reply::bulk("newer"));
 }
 
@@ -44,15 +54,11 @@ fn keys_move_unless_they_are_refused_or_change_on_their_way() {
 fn a_stream_stays_whose_groups_change_on_its_way() {
     let (source, target) = (Cluster::start(1), Cluster::start(1));
     let (from, to) = (&source.nodes[0], &target.nodes[0]);
-    from.ask(&["XADD", "s", "*", "field", "value"]);
-    to.ask(&["CLIENT", "PAUSE", "60000", "WRITE"]);
-    std::thread::scope(|scope| {
-        let migration = scope.spawn(|| migrate(from, to, "s 0 9000"));
-        target.wait_for("the key on its way", |_| to.number("blocked_clients") == 1);
+    assert_eq!(from.ask(&["XADD", "s", "1-1", "field", "value"]), Reply::bulk("1-1"));
+    let reply = migrate_while(from, &target, "s 0 9000", || {
         from.ask(&["XGROUP", "CREATE", "s", "group", "0"]);
-        to.ask(&["CLIENT", "UNPAUSE"]);
-        assert!(migration.join().unwrap().starts_with("TRYAGAIN"));
     });
+    assert!(reply.starts_with("TRYAGAIN"), "{reply}");
     from.ask(&["XREADGROUP", "GROUP", "group", "worker", "STREAMS", "s", ">"]);
     assert_eq!(migrate(from, to, "s 0 9000 REPLACE"), "OK");
     assert_eq!(from.ask(&["EXISTS", "s"]), Reply::Integer(0));

@@ -2,6 +2,8 @@
 #![allow(dead_code, reason = "every test uses another part of it")]
 
 use std::net::TcpListener;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net as unix;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -393,10 +395,17 @@ pub fn free_port() -> u16 {
     loop {
         let port = 12_000 + (offset + NEXT.fetch_add(1, Ordering::Relaxed)) % PORTS;
         let free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
-        if free(port) && free(port + HTTP_ABOVE) && free(port + RPC_ABOVE) {
+        if reserve(port) && free(port) && free(port + HTTP_ABOVE) && free(port + RPC_ABOVE) {
             return port;
         }
     }
+}
+
+/// Keeps other tests from a port until this process ends. It looks free while its node is down, but that node's
+/// clients and peers keep coming.
+fn reserve(port: u16) -> bool {
+    let name = unix::SocketAddr::from_abstract_name(format!("talus-test-{port}")).unwrap();
+    unix::UnixDatagram::bind_addr(&name).map(std::mem::forget).is_ok()
 }
 
 fn free_number() -> u16 {
