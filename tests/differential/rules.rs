@@ -178,6 +178,10 @@ impl Rule {
         if row.name == "discard" {
             queued.clear();
         }
+        // The last bit of a distance depends on the system's sine; Talus has one of its own, the same on all replicas.
+        if row.is_write() && request.iter().any(|word| word == "STOREDIST") {
+            return Self::Last;
+        }
         let found = RULES.iter().find(|(name, _)| *name == row.name || row.tips.contains(name));
         found.map_or(Self::Same, |(_, rule)| rule.clone())
     }
