@@ -44,10 +44,12 @@ fn toml(text: &str, config: &Config, rows: &[&Setting]) -> Result<String, Rewrit
             RewriteError::Unreadable(format!("[{}] is not a section", row.section))
         })?;
         let mut value = toml_value(row, config);
-        if let Some(old) = section.get(row.key).and_then(Item::as_value) {
+        // In place: the comments above a line belong to its key, which `insert` would replace.
+        let item = section.entry(row.key).or_insert(Item::Value(value.clone()));
+        if let Some(old) = item.as_value() {
             *value.decor_mut() = old.decor().clone();
         }
-        section.insert(row.key, Item::Value(value));
+        *item = Item::Value(value);
     }
     Ok(document.to_string())
 }

@@ -314,13 +314,13 @@ fn config_set_refuses_in_the_words_of_redis() {
 
 #[test]
 fn config_rewrite_keeps_the_rest_of_a_toml_file() {
-    let text = "# mine\n[server] # ports\nport = 7000 # fixed\nclients_max = 5 # few\n";
+    let text = "# mine\n[server] # ports\nport = 7000 # fixed\n# why\nclients_max = 5 # few\n";
     let (_directory, path) = file("talus.toml", text);
     let live = Live::new(load(Some(path.clone()), &[], &[]).expect("it is right"));
     live.set(&pairs(&[("maxclients", "6"), ("loglevel", "debug"), ("protected-mode", "no")]))
         .expect("live");
     live.rewrite().expect("the file is writable");
-    let expected = "# mine\n[server] # ports\nport = 7000 # fixed\nclients_max = 6 # few\n\
+    let expected = "# mine\n[server] # ports\nport = 7000 # fixed\n# why\nclients_max = 6 # few\n\
                     protected_mode = false\n\n[log]\nlevel = \"debug\"\n";
     assert_eq!(std::fs::read_to_string(&path).expect("it is there"), expected);
     let again = load(Some(path), &[], &[]).expect("it is right");
