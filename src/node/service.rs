@@ -16,7 +16,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::backend;
 use crate::admin::{Action, Done, Refusal, refusal::Code};
-use crate::router::{self, ForwardStream};
+use crate::router::ForwardStream;
 use crate::server::{MonitorStream, Replica, Server, serve_monitor};
 use crate::threads::Place;
 
@@ -49,12 +49,7 @@ impl Cluster for ClusterService {
         &self,
         request: Request<Streaming<ForwardRequest>>,
     ) -> Answer<Self::ForwardStream> {
-        let replica = self.server.replica.load_full();
-        let cluster = Bytes::copy_from_slice(&replica.identity.cluster().0);
-        let (packer, node) = (replica.router.packer(), replica.identity.node);
-        let clients = self.server.threads.home(&replica.consensus);
-        let stream = router::serve_forward(clients, packer, cluster, node, request.into_inner());
-        Ok(Response::new(stream))
+        Ok(Response::new(self.server.replica.load().router.serve_forward(request.into_inner())))
     }
 
     async fn join(&self, request: Request<JoinRequest>) -> Answer<JoinReply> {

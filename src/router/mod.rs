@@ -43,7 +43,7 @@ use packer::Done;
 pub use broadcast::Broadcast;
 pub use outbox::uncertain;
 pub use packer::{Hold, Packer, PackerLimits};
-pub use service::{ForwardStream, serve as serve_forward};
+pub use service::ForwardStream;
 
 /// What a client hears when nothing is written here because the node is about to change clusters.
 const CLOSED: &str = "CLUSTERDOWN this node is about to follow another one; nothing was written";

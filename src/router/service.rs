@@ -5,45 +5,43 @@ use std::pin::Pin;
 use prost::Message;
 use proto::log::v1::Batch;
 use proto::node::v1::{ForwardReply, ForwardRequest, Route};
-use raft::NodeId;
-use tokio::runtime::Handle;
+use raft::{NodeId, ShardId};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tokio_stream::{Stream, StreamExt};
 use tonic::{Status, Streaming};
 
-use super::packer::{Done, Packer};
+use super::Router;
+use super::packer::Done;
 
 /// Answers of a forward stream.
 pub type ForwardStream = Pin<Box<dyn Stream<Item = Result<ForwardReply, Status>> + Send>>;
 
-/// Feeds forwarded batches to the packer and streams what becomes of them. That is work for clients,
-/// done on their threads.
-pub fn serve(
-    clients: &Handle,
-    packer: Packer,
-    cluster: bytes::Bytes,
-    node: NodeId,
-    mut batches: Streaming<ForwardRequest>,
-) -> ForwardStream {
-    let (answers, replies) = mpsc::unbounded_channel();
-    clients.spawn(async move {
-        // The end of the stream or its breaking: the sender sees to what is unanswered.
-        while let Ok(Some(request)) = batches.message().await {
-            let Some((sequence, commands)) = check(&request, &cluster, node) else { return };
-            let done = Done::Remote { sequence, answers: answers.clone() };
-            packer.push(request.batch, commands, crate::clock::now(), done);
-        }
-    });
-    Box::pin(UnboundedReceiverStream::new(replies).map(Ok))
+impl Router {
+    /// Feeds forwarded batches to the packer and streams what becomes of them. That is work for clients,
+    /// done on their threads.
+    pub fn serve_forward(&self, mut batches: Streaming<ForwardRequest>) -> ForwardStream {
+        let (packer, context) = (self.packer(), self.inner.context.clone());
+        let (answers, replies) = mpsc::unbounded_channel();
+        self.inner.home().spawn(async move {
+            let here = (&context.cluster[..], context.shard, context.node);
+            // The end of the stream or its breaking: the sender sees to what is unanswered.
+            while let Ok(Some(request)) = batches.message().await {
+                let Some((sequence, commands)) = check(&request, here) else { return };
+                let done = Done::Remote { sequence, answers: answers.clone() };
+                packer.push(request.batch, commands, crate::clock::now(), done);
+            }
+        });
+        Box::pin(UnboundedReceiverStream::new(replies).map(Ok))
+    }
 }
 
 /// The number of a batch that is meant for this node, and how many commands it has; none when it is not. All of
 /// the batch is decoded: what no replica can decode must not get into the log, where it would
 /// end them all, at every start.
-fn check(request: &ForwardRequest, cluster: &[u8], node: NodeId) -> Option<(u64, usize)> {
-    let Route { cluster: theirs, target, .. } = request.route.as_ref()?;
-    if theirs != cluster || *target != node {
+fn check(request: &ForwardRequest, here: (&[u8], ShardId, NodeId)) -> Option<(u64, usize)> {
+    let Route { cluster, shard, target, .. } = request.route.as_ref()?;
+    if (&cluster[..], ShardId(*shard), *target) != here {
         return None;
     }
     let batch = Batch::decode(request.batch.clone()).ok()?;
@@ -52,7 +50,6 @@ fn check(request: &ForwardRequest, cluster: &[u8], node: NodeId) -> Option<(u64,
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
     use proto::log::v1::{Item, Origin};
 
     use super::*;
@@ -65,10 +62,11 @@ mod tests {
         };
         let origin = Some(Origin { sequence: 7, ..Origin::default() });
         let whole = Batch { origin, items: vec![Item::default()] }.encode_to_vec();
-        assert_eq!(check(&request(whole.clone()), &Bytes::new(), 2), Some((7, 1)));
-        assert_eq!(check(&request(whole.clone()), &Bytes::new(), 3), None, "for another node");
+        assert_eq!(check(&request(whole.clone()), (&[], ShardId(0), 2)), Some((7, 1)));
+        assert_eq!(check(&request(whole.clone()), (&[], ShardId(0), 3)), None, "another node");
+        assert_eq!(check(&request(whole.clone()), (&[], ShardId(1), 2)), None, "another shard");
         // An item of one byte, which announces a number.
         let broken = [whole, vec![0x12, 1, 0x08]].concat();
-        assert_eq!(check(&request(broken), &Bytes::new(), 2), None);
+        assert_eq!(check(&request(broken), (&[], ShardId(0), 2)), None);
     }
 }

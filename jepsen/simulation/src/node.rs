@@ -31,9 +31,7 @@ use rand::{RngExt, SeedableRng};
 use storage::Shared;
 use talus::clock::{LogClock, wall_clock_ms};
 use talus::keyspace::{Current, Home, Keyspace};
-use talus::router::{
-    self, ForwardStream, Packer, PackerLimits, Router, RouterContext, RouterLimits,
-};
+use talus::router::{ForwardStream, PackerLimits, Router, RouterContext, RouterLimits};
 use talus::telemetry::Metrics;
 use talus::threads::Threads;
 use tokio::sync::Notify;
@@ -467,15 +465,7 @@ impl Cluster for Forwarding {
         &self,
         request: Request<Streaming<ForwardRequest>>,
     ) -> Answer<Self::ForwardStream> {
-        let cluster = Bytes::copy_from_slice(&CLUSTER.0);
-        let (packer, batches) = (self.packer.clone(), request.into_inner());
-        Ok(Response::new(router::serve_forward(
-            &tokio::runtime::Handle::current(),
-            packer,
-            cluster,
-            self.node,
-            batches,
-        )))
+        Ok(Response::new(self.router.serve_forward(request.into_inner())))
     }
 
     async fn join(&self, _: Request<JoinRequest>) -> Answer<JoinReply> {
