@@ -6,8 +6,7 @@
 
 use std::future::Future;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::{Stream, StreamExt};
 use openraft::base::{BoxFuture, BoxStream};
@@ -28,7 +27,8 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use crate::convert::{
-    entry_out, log_id_in, required_vote, some_log_id_in, some_log_id_out, vote_in, vote_out,
+    entry_out, entry_size, log_id_in, required_vote, some_log_id_in, some_log_id_out, vote_in,
+    vote_out,
 };
 use crate::greeting::greet;
 use crate::machine::StateMachine;
@@ -38,8 +38,11 @@ use crate::peers::{Peers, Purpose};
 use crate::snapshot::SnapshotDir;
 use crate::snapshot::send::{self, SendError};
 use crate::speakers::Speakers;
-use crate::stage::{Meter, OnStage, Stage};
+use crate::stage::{Meter, OnStage};
 use crate::types::{ClusterId, LeaderId, LogId, Node, NodeId, ShardId, Types, Vote};
+use answers::{Answers, Unanswered, answers, unless_given_up};
+
+mod answers;
 
 type Snapshot = openraft::Snapshot<LeaderId, NodeId, Node, SnapshotDir>;
 
@@ -209,11 +212,11 @@ impl Client {
         std::pin::Pin::new(&mut input).peek().await;
         let patience = self.options.idle_timeout;
         let mut route = self.route::<S>(patience).await?;
-        let sent = Arc::new(AtomicU64::new(0));
-        let (count, speakers) = (Arc::clone(&sent), self.sender.speakers.clone());
+        let unanswered = Unanswered::default();
+        let (sent, speakers) = (unanswered.clone(), self.sender.speakers.clone());
         let meter = Meter(Arc::clone(&self.on_stage));
         let requests = input.map(move |request| {
-            count.fetch_add(1, Ordering::Relaxed);
+            sent.push(request.entries.iter().map(entry_size).sum());
             // If another process speaks for the member since, the one at this stream has to know.
             route.target_start = speakers.last(route.target);
             meter.sent(append_out(route.clone(), &request))
@@ -221,64 +224,9 @@ impl Client {
         let mut client = self.connected::<S>()?;
         let call = client.append(requests);
         let replies = self.call::<S, _>(RPCTypes::AppendEntries, patience, call).await?;
-        let answers =
-            answers::<S>(replies, Arc::clone(&sent), patience, Arc::clone(&self.on_stage));
-        Ok(unless_given_up::<S>(answers, sent, Arc::clone(&self.growth)))
+        let answers = answers::<S>(replies, unanswered.clone(), patience, self.on_stage.clone());
+        Ok(unless_given_up::<S>(answers, unanswered, Arc::clone(&self.growth)))
     }
-}
-
-type Answers<S> = BoxStream<'static, Result<StreamAppendResult<Types<S>>, RPCError<Types<S>>>>;
-
-/// Replies as openraft wants them. The stream ends with an error if an append is not answered for
-/// too long; while there is nothing to answer, it waits as long as it takes.
-fn answers<S: StateMachine>(
-    replies: tonic::Streaming<wire::AppendReply>,
-    sent: Arc<AtomicU64>,
-    patience: Duration,
-    on_stage: OnStage,
-) -> Answers<S> {
-    let (state, opened) = (Some((replies, 0)), Instant::now());
-    Box::pin(futures::stream::unfold(state, move |state| {
-        let (sent, on_stage) = (Arc::clone(&sent), Arc::clone(&on_stage));
-        async move {
-            let (mut replies, answered) = state?;
-            let result = loop {
-                match tokio::time::timeout(patience, replies.next()).await {
-                    Ok(None) => return None,
-                    Ok(Some(Ok(reply))) => break append_result::<S>(reply),
-                    Ok(Some(Err(status))) => break Err(failed::<S>(&status)),
-                    Err(_) if sent.load(Ordering::Relaxed) > answered => {
-                        break Err(unreachable::<S>(&"an append was not answered"));
-                    }
-                    Err(_) => {}
-                }
-            };
-            if answered == 0 && matches!(result, Ok(Ok(_))) {
-                on_stage(Stage::LogTakenUp, opened.elapsed());
-            }
-            let next = matches!(result, Ok(Ok(_))).then_some((replies, answered + 1));
-            Some((result, next))
-        }
-    }))
-}
-
-/// The same, until the member turns out to be too far behind. While log is on its way to a member, openraft
-/// purges none of it: one that is slow, and answers all the same, would have the log grow without end.
-/// After an error openraft purges and sends a snapshot; a stream that merely ends is resumed.
-fn unless_given_up<S: StateMachine>(
-    answers: Answers<S>,
-    sent: Arc<AtomicU64>,
-    growth: Arc<Growth>,
-) -> Answers<S> {
-    Box::pin(answers.enumerate().map(move |(before, answer)| {
-        let Ok(Ok(matched)) = &answer else { return answer };
-        // Who is sent a snapshot hears what is committed as well, with no log to follow.
-        let is_sent_more = sent.load(Ordering::Relaxed) > before as u64 + 1;
-        match is_sent_more && growth.has_given_up(matched.map_or(0, |id| id.index)) {
-            true => Err(unreachable::<S>(&"too far behind for the log, it needs a snapshot")),
-            false => answer,
-        }
-    }))
 }
 
 fn append_out<S: StateMachine>(

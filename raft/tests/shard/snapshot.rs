@@ -34,7 +34,11 @@ async fn fill(node: &TestNode, items: usize) {
 }
 
 async fn alone() -> TestNode {
-    let node = Disk::new(1).await.start(options()).await;
+    alone_with(options()).await
+}
+
+async fn alone_with(options: Options) -> TestNode {
+    let node = Disk::new(1).await.start(options).await;
     node.consensus.initialize([(1, node.info())].into()).await.expect("founded");
     eventually("a leader", || node.consensus.status().is_leader()).await;
     node
@@ -94,6 +98,19 @@ async fn a_slow_member_keeps_no_log_from_being_purged() {
     proxy.slow_down(0);
     eventually("the rest", || learner.items().len() == leader.items().len()).await;
     assert_eq!(learner.items(), leader.items());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_entry_crosses_a_link_that_takes_longer_than_a_stream_may_be_idle() {
+    let options = Options { idle_timeout: Duration::from_millis(300), ..Options::default() };
+    let leader = alone_with(options.clone()).await;
+    let learner = Disk::new(2).await;
+    let proxy = Proxy::start(learner.address).await;
+    let learner = learner.start(options).await;
+    leader.consensus.add_learner(2, info(proxy.address)).await.expect("added");
+    proxy.slow_down(100);
+    leader.consensus.write(vec![b'x'; 24 << 20].into()).await.expect("written");
+    eventually("the item", || learner.items().len() == 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
