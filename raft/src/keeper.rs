@@ -74,7 +74,7 @@ async fn house<S: StateMachine>(inner: Weak<Inner<S>>, growth: Arc<Growth>) {
         // Only what a snapshot holds may go.
         let covered = metrics.snapshot.map(|id| id.index);
         let kept = growth.kept.load(Ordering::Relaxed);
-        let target = covered.min(growth.index_before(kept));
+        let target = covered.min(growth.index_before(kept)).min(Some(growth.last_unpinned()));
         if let Some(index) = target.filter(|index| *index > purged) {
             let _ = inner.raft().trigger().purge_log(index).await;
         }

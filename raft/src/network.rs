@@ -8,7 +8,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::{Stream, StreamExt};
+use futures::{FutureExt, Stream, StreamExt};
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{
     NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable,
@@ -347,12 +347,17 @@ impl<S: StateMachine> RaftNetworkV2<Types<S>> for Client {
     ) -> Result<SnapshotResponse<Types<S>>, StreamingError<Types<S>>> {
         let client = self.connected::<S>()?;
         let route = self.route::<S>(self.options.idle_timeout).await?;
+        let pin = self.growth.pin(snapshot.meta.last_log_id.map_or(0, |id| id.index));
         let sending =
             send::send(client, route, &vote, snapshot.snapshot, &self.options, &self.on_stage);
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
             sent = sending => match sent {
-                Ok(vote) => Ok(SnapshotResponse::new(vote)),
+                Ok(vote) => {
+                    // Until a stream of appends keeps that log by itself.
+                    tokio::spawn(tokio::time::sleep(self.options.lease()).map(|()| drop(pin)));
+                    Ok(SnapshotResponse::new(vote))
+                }
                 Err(error) => {
                     tracing::warn!(to = self.target, %error, "snapshot not sent");
                     Err(not_sent(&error))

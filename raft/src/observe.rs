@@ -7,8 +7,8 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use parking_lot::Mutex;
@@ -66,7 +66,7 @@ pub(crate) fn sole_voter(membership: &Membership, node: NodeId) -> bool {
 }
 
 /// How many bytes of log were written, and where.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Growth {
     /// Bytes between two marks.
     grain: u64,
@@ -75,6 +75,8 @@ pub(crate) struct Growth {
     marks: Mutex<Marks>,
     /// Log up to here is kept for nobody.
     given_up: AtomicU64,
+    /// Last indexes of snapshots that are being sent.
+    pins: Mutex<Vec<Weak<u64>>>,
 }
 
 #[derive(Debug, Default)]
@@ -89,7 +91,7 @@ impl Growth {
     /// Marks so close that `kept` bytes are known well enough.
     pub fn new(kept: u64) -> Self {
         let grain = (kept / 256).min(1 << 20);
-        Self { grain, kept: kept.into(), marks: Mutex::default(), given_up: AtomicU64::new(0) }
+        Self { grain, kept: kept.into(), ..Self::default() }
     }
 
     pub fn total(&self) -> u64 {
@@ -120,6 +122,20 @@ impl Growth {
     /// Whether a member that has the log up to `index` lacks some that is kept for nobody.
     pub fn has_given_up(&self, index: u64) -> bool {
         index < self.given_up.load(Ordering::Relaxed)
+    }
+
+    /// Keeps the log after `index` until the result is dropped, or that log is given up.
+    pub fn pin(&self, index: u64) -> Arc<u64> {
+        let pin = Arc::new(index);
+        self.pins.lock().push(Arc::downgrade(&pin));
+        pin
+    }
+
+    /// The last index that no pin keeps.
+    pub fn last_unpinned(&self) -> u64 {
+        let mut pins = self.pins.lock();
+        pins.retain(|pin| pin.upgrade().is_some_and(|index| !self.has_given_up(*index)));
+        pins.iter().filter_map(Weak::upgrade).min().map_or(u64::MAX, |index| *index)
     }
 
     fn add(&self, bytes: u64, first: u64) {

@@ -47,9 +47,8 @@ pub struct Options {
     pub snapshot_log_bytes: u64,
     /// A snapshot is taken after this time if the log grew at all.
     pub snapshot_interval: Duration,
-    /// Log kept behind a snapshot, for members that lag. Should exceed what is written while one
-    /// snapshot is transferred, or a slow member needs another one for ever. A member that is being sent
-    /// log has more of it kept, up to four times as much.
+    /// Log kept behind a snapshot, for members that lag. For one that is being sent log or a snapshot, up to
+    /// four times as much is kept.
     pub log_bytes_kept: u64,
     /// Size of the pieces a snapshot is sent in.
     pub snapshot_chunk_bytes: usize,

@@ -309,10 +309,9 @@ settings! {
         /// More snapshots: pairs of seconds and changes of keys, both since the last save. Writes are
         /// durable without them.
         snapshot_points: SavePoints = "" .redis("save").live();
-        /// Log kept behind a snapshot for members that were away. More than is written while a
-        /// snapshot is sent, or a slow member needs one after the other. The place of each entry is in
-        /// memory: of small entries that is up to a fifth of the log. For a member that is slow, not
-        /// away, up to four times as much is kept.
+        /// Log kept behind a snapshot for members that were away. For one that is slow, or is being
+        /// sent a snapshot, up to four times as much is kept; beyond that it needs a newer snapshot.
+        /// The place of each entry is in memory: of small entries that is up to a fifth of the log.
         log_keep_bytes: Bytes = "256mb" .redis("repl-backlog-size").within(MB, 1024 * GB).share(4).live();
         /// A snapshot is sent no faster than this per second; 0 is no limit.
         snapshot_bytes_per_s: Bytes = "0";

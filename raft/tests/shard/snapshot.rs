@@ -114,6 +114,26 @@ async fn an_entry_crosses_a_link_that_takes_longer_than_a_stream_may_be_idle() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_log_after_a_snapshot_is_kept_while_that_is_sent_up_to_a_bound() {
+    let leader =
+        alone_with(Options { snapshot_bytes_per_second: Some(64 << 10), ..options() }).await;
+    let purged = || leader.consensus.status().purged;
+    fill(&leader, (4 << 20) / ITEM).await;
+    let sent = leader.consensus.snapshot(LONG).await.expect("taken");
+    eventually("a purge", || purged() > 0).await;
+    let learner = Disk::new(2).await.start(options()).await;
+    leader.consensus.add_learner(2, learner.info()).await.expect("added");
+    eventually("its first chunk", || !learner.consensus.tasks().is_empty()).await;
+    let sent = sent.max(leader.consensus.status().snapshot);
+    fill(&leader, (3 << 20) / ITEM).await;
+    leader.consensus.snapshot(LONG).await.expect("taken");
+    tokio::time::sleep(Duration::from_millis(1500)).await;
+    assert!(purged() <= sent, "{} is beyond {sent}", purged());
+    fill(&leader, (3 << 20) / ITEM).await;
+    eventually("a purge all the same", || purged() > sent).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_node_restarts_from_its_snapshot() {
     let node = alone().await;
     fill(&node, 1024).await;
