@@ -23,11 +23,11 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::unconstrained;
 
 use crate::adapter::Adapter;
+use crate::error::{OpenError, SnapshotError, WriteError};
 use crate::greeting;
 use crate::keeper;
 use crate::log::ShardLog;
 use crate::machine::StateMachine;
-use crate::membership::leads;
 use crate::mutant::Mutant;
 use crate::network::{Network, Sender};
 use crate::observe::{Growth, LocalReads, Observed};
@@ -89,67 +89,6 @@ pub struct Setup<S, L> {
     pub on_fault: OnFault,
     /// Who is told how long things take.
     pub on_stage: OnStage,
-}
-
-/// Why a shard could not be opened or founded.
-#[derive(Debug, thiserror::Error)]
-pub enum OpenError {
-    /// Files could not be read or written, or contradict each other.
-    #[error("opening shard {shard}: {source}")]
-    Io {
-        /// Which shard.
-        shard: ShardId,
-        /// What happened.
-        source: io::Error,
-    },
-    /// The settings contradict each other.
-    #[error("settings of consensus: {0}")]
-    Options(#[from] openraft::ConfigError),
-    /// The log or the state machine refused.
-    #[error("consensus did not start: {0}")]
-    Refused(String),
-    /// The shard has members already.
-    #[error("this shard was founded before")]
-    Founded,
-    /// Not in time.
-    #[error("not recovered within {0:?}")]
-    Timeout(Duration),
-}
-
-/// Why a write was not answered.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum WriteError {
-    /// Definite: nothing was written. Only the leader writes, and only with a quorum.
-    #[error("this node does not lead: {}", leads(leader))]
-    NotLeader {
-        /// Who leads, if known.
-        leader: Option<NodeId>,
-    },
-    /// The write may have happened, may still happen, or not.
-    #[error("the outcome of this write is unknown")]
-    Unknown,
-    /// Definite: nothing was written. The command is larger than one entry may be.
-    #[error("the command is too large")]
-    TooLarge,
-    /// Definite: nothing was written. This node is shutting down.
-    #[error("consensus has stopped")]
-    Stopped,
-}
-
-/// Why there is no snapshot of what was applied when it was asked for.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum SnapshotError {
-    /// Not yet.
-    #[error("no snapshot of log index {index} after {} s; it is still being taken", limit.as_secs())]
-    Late {
-        /// What it has to hold.
-        index: u64,
-        /// How long was waited.
-        limit: Duration,
-    },
-    /// Consensus does not run.
-    #[error("consensus has stopped: {0}")]
-    Stopped(String),
 }
 
 /// A handle to one shard; clones share it.

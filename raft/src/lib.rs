@@ -25,6 +25,7 @@ mod beside;
 mod consensus;
 mod contact;
 pub mod convert;
+mod error;
 mod greeting;
 mod keeper;
 pub mod log;
@@ -51,8 +52,9 @@ mod tests;
 pub mod types;
 mod worker;
 
-pub use consensus::{Consensus, LogStore, OpenError, Setup, SnapshotError, WriteError};
+pub use consensus::{Consensus, LogStore, Setup};
 pub use contact::Lost;
+pub use error::{OpenError, SnapshotError, WriteError};
 pub use machine::{Checkpointer, Committed, Records, StateMachine};
 pub use membership::MembershipError;
 pub use mutant::Mutant;
