@@ -1,25 +1,26 @@
 //! What time it is: for this node, and for the log.
 //!
-//! Log time is the largest time that any leader proposed. A clock that was wrong for a moment leaves
-//! it ahead of all clocks, and keys would live until those have caught up. So a node that is behind
-//! log time counts on from there by its monotonic clock, more slowly than time passes, so that the
+//! Log time is the largest time that any leader proposed, and a leader goes by the clocks of a majority. If those
+//! were wrong for a moment, it is left ahead of all clocks, and keys would live until they have caught up. So a node
+//! that is behind log time counts on from there by its monotonic clock, more slowly than time passes, so that the
 //! clocks catch up some day.
 //!
 //! Invariants
-//! * It is never before log time as this node has it, nor before this node's wall clock.
+//! * It is never before log time as this node has it, nor before the time of the majority.
 //! * Where clocks are right it is the wall clock.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
+use arc_swap::ArcSwap;
+use raft::{Clock, Consensus, StateMachine};
+use storage::Store;
+
 /// This node's monotonic clock: for waits and ages, never for anything replicated.
 pub fn now() -> Instant {
     Instant::now()
 }
-
-/// Tells milliseconds since the Unix epoch.
-pub type Clock = Arc<dyn Fn() -> u64 + Send + Sync>;
 
 /// Milliseconds since the Unix epoch by this node's clock.
 #[expect(clippy::disallowed_methods, reason = "the one clock that proposes log time")]
@@ -42,8 +43,13 @@ struct Inner {
 }
 
 impl LogClock {
-    /// Out of a wall clock, such as [`wall_clock_ms`], and what tells log time.
-    pub fn new(wall: Clock, log: Clock) -> Self {
+    /// That of a replica.
+    pub fn of(consensus: Consensus<impl StateMachine>, current: Arc<ArcSwap<Store>>) -> Self {
+        let agreed = move || consensus.agreed_time_ms();
+        Self::new(Arc::new(agreed), Arc::new(move || current.load().log_time()))
+    }
+
+    fn new(wall: Clock, log: Clock) -> Self {
         let (begun, ahead) = (Instant::now(), AtomicU64::default());
         Self { inner: Arc::new(Inner { wall, log, begun, ahead }) }
     }

@@ -1,8 +1,12 @@
 //! Clusters of real processes: kills, restarts, joins, removals; nothing acknowledged is lost.
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
+#[path = "cluster/addresses.rs"]
+mod addresses;
 #[path = "cluster/blocking.rs"]
 mod blocking;
+#[path = "cluster/clocks.rs"]
+mod clocks;
 #[path = "cluster/exporter.rs"]
 mod exporter;
 #[path = "cluster/failover.rs"]

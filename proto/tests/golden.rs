@@ -178,6 +178,15 @@ fn consensus() {
 }
 
 #[test]
+fn probes() {
+    check("node.ProbeRequest", node::ProbeRequest { route: Some(route()), rpc: "a:1".into() });
+    let info = Some(node::NodeInfo { rpc: "b:1".into(), ..Default::default() });
+    let (members, matched) = (vec![node::Member { id: 3, info: info.clone() }], vec![7, 9]);
+    let reply = node::ProbeReply { start: 300, info, clock_ms: 1 << 40, room: 1, members, matched };
+    check("node.ProbeReply", reply);
+}
+
+#[test]
 fn greetings() {
     let (route, rpc) = (Some(route_of_starts()), "a.example:16379".into());
     let greeting = node::Greeting { route, starts: vec![200, 300], rpc, leaves: true };

@@ -33,6 +33,7 @@ use crate::network::{Network, Sender};
 use crate::observe::{Growth, LocalReads, Observed};
 use crate::options::{FOUNDER_MAX, Options};
 use crate::peers::Peers;
+use crate::probe::{Clock, Probes};
 use crate::read::{Barrier, ReadError, Rounds};
 use crate::resume;
 use crate::snapshot::Snapshots;
@@ -71,8 +72,10 @@ pub struct Setup<S, L> {
     pub shard: ShardId,
     /// This node.
     pub node: NodeId,
-    /// Where other nodes reach it.
-    pub rpc: String,
+    /// Where it is reached.
+    pub addresses: Node,
+    /// Its wall clock.
+    pub clock: Clock,
     /// Which process speaks for it, and for the others.
     pub speakers: Speakers,
     /// Where its snapshots go.
@@ -106,7 +109,7 @@ pub(crate) struct Inner<S: StateMachine> {
     peers: Peers,
     options: Arc<Options>,
     applied: watch::Receiver<u64>,
-    status: watch::Receiver<Status>,
+    pub status: watch::Receiver<Status>,
     local: Arc<LocalReads>,
     barrier: Barrier,
     receiver: Arc<Receiver>,
@@ -191,9 +194,10 @@ impl<S: StateMachine> Consensus<S> {
     }
 
     async fn open_here<L: LogStore<S>>(setup: Setup<S, L>) -> Result<Self, OpenError> {
-        let Setup { cluster, shard, node, rpc, speakers, .. } = setup;
+        let Setup { cluster, shard, node, addresses, clock, speakers, .. } = setup;
         let Setup { dir, mut machine, mut log, peers, options, on_fault, on_stage, .. } = setup;
-        let sender = Sender { cluster, shard, node, rpc, speakers };
+        let probes = Arc::new(Probes::new(addresses, clock));
+        let sender = Sender { cluster, shard, node, speakers, probes };
         let io = |source| OpenError::Io { shard, source };
         let config = Arc::new(options.config()?);
         let options = Arc::new(options);
@@ -210,8 +214,7 @@ impl<S: StateMachine> Consensus<S> {
             took: Duration::ZERO,
             tasks: tasks.clone(),
         };
-        let name = format!("shard-{shard}");
-        let fault = Arc::clone(&on_fault);
+        let (name, fault) = (format!("shard-{shard}"), Arc::clone(&on_fault));
         let started = Worker::start(name, applier, options.apply_chunks_max, fault);
         let (worker, ended) = started.map_err(io)?;
         let local = Arc::new(LocalReads::new(node));

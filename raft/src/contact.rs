@@ -34,6 +34,9 @@ pub enum Lost {
     /// The leader is heard, but what it sends is not here yet.
     #[error("the data is on its way to this node")]
     Syncing,
+    /// It takes no entries until there is room.
+    #[error("the disk of this node is full")]
+    DiskFull,
 }
 
 /// Contact with the rest of the shard.
@@ -45,6 +48,9 @@ impl<S: StateMachine> Consensus<S> {
         let status = self.status();
         if Mutant::LongLease.is_on() && status.is_leader() {
             return Ok(());
+        }
+        if self.refuses_entries() {
+            return Err(Lost::DiskFull);
         }
         judge(&status, self.leader_silence(), arriving, patience)
     }

@@ -52,7 +52,8 @@ pub(crate) async fn greet(
 fn greeting(sender: &Sender, target: NodeId, known: u64, leaves: bool) -> wire::Greeting {
     let starts = sender.speakers.starts();
     let route = Some(sender.route_between(target, (known, starts.last())));
-    wire::Greeting { route, starts: starts.as_slice().to_vec(), rpc: sender.rpc.clone(), leaves }
+    let rpc = sender.probes.addresses.own.rpc.clone();
+    wire::Greeting { route, starts: starts.as_slice().to_vec(), rpc, leaves }
 }
 
 /// What this node says to a greeting.
@@ -160,8 +161,9 @@ impl<S: StateMachine> Inner<S> {
     /// Tells a member that this process is there, or that it leaves. Who cannot be told now is asked
     /// again in the first case, and hears it from others in the second.
     async fn tell(&self, id: NodeId, node: Node, leaves: bool) {
-        let Ok(mut client) = self.peers().consensus(&node, Purpose::Control) else { return };
         let sender = self.sender();
+        let address = sender.probes.addresses.rpc_of(id, &node);
+        let Ok(mut client) = self.peers().consensus(&address, Purpose::Control) else { return };
         let told = async {
             match leaves {
                 true => client.greet(greeting(sender, id, 0, true)).await.map(drop),

@@ -1,5 +1,5 @@
 //! What a shard does by itself: snapshots and purges by bytes, local reads for a leader that is
-//! alone, and the end of membership changes that were left half done.
+//! alone, new addresses, and the end of membership changes that were left half done.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -44,6 +44,8 @@ pub(crate) fn start<S: StateMachine>(
     on_fault: OnFault,
 ) {
     tokio::spawn(house(Arc::downgrade(inner), Arc::clone(&inner.growth)));
+    tokio::spawn(crate::probe::run(Arc::downgrade(inner)));
+    tokio::spawn(log_addresses(Arc::downgrade(inner)));
     tokio::spawn(renew(Arc::downgrade(inner), snapshots));
     tokio::spawn(local_reads(Arc::downgrade(inner), on_fault));
 }
@@ -89,6 +91,15 @@ async fn house<S: StateMachine>(inner: Weak<Inner<S>>, growth: Arc<Growth>) {
         {
             tracing::info!(%error, "an unfinished change of voters stays for now");
         }
+    }
+}
+
+async fn log_addresses<S: StateMachine>(inner: Weak<Inner<S>>) {
+    loop {
+        sleep(PERIOD).await;
+        let Some(inner) = inner.upgrade() else { return };
+        // Whoever leads tries again.
+        let _ = inner.log_addresses().await;
     }
 }
 

@@ -181,6 +181,18 @@ impl<S: StateMachine> Inner<S> {
         self.change(membership, nothing, false).await
     }
 
+    /// Writes to the log where members have moved. openraft warns that two of them might end up at one node; here
+    /// every message names its target.
+    pub(crate) async fn log_addresses(&self) -> Result<()> {
+        let stored = self.leading()?.membership_config;
+        let moved = self.sender().probes.moved(self.node(), stored.membership());
+        if moved.is_empty() {
+            return Ok(());
+        }
+        let _turn = self.turn().await?;
+        self.change(&stored, ChangeMembers::SetNodes(moved), true).await
+    }
+
     /// The index of an entry written for it, beyond what founders may be called.
     async fn allocate_node_id(&self) -> Result<NodeId> {
         loop {

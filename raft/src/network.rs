@@ -8,7 +8,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::{FutureExt, Stream, StreamExt};
+use futures::{FutureExt, Stream, StreamExt, TryFutureExt};
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{
     NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable,
@@ -35,6 +35,7 @@ use crate::machine::StateMachine;
 use crate::observe::Growth;
 use crate::options::Options;
 use crate::peers::{Peers, Purpose};
+use crate::probe::{Probes, probe};
 use crate::snapshot::SnapshotDir;
 use crate::snapshot::send::{self, SendError};
 use crate::speakers::Speakers;
@@ -47,14 +48,13 @@ mod answers;
 type Snapshot = openraft::Snapshot<LeaderId, NodeId, Node, SnapshotDir>;
 
 /// Who speaks for which shard.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(crate) struct Sender {
     pub cluster: ClusterId,
     pub shard: ShardId,
     pub node: NodeId,
-    /// Where other nodes reach it.
-    pub rpc: String,
     pub speakers: Speakers,
+    pub probes: Arc<Probes>,
 }
 
 impl Sender {
@@ -100,8 +100,8 @@ impl Network {
             sender: self.sender.clone(),
             target,
             purpose,
-            address: node.rpc.clone(),
-            client: self.peers.consensus(node, purpose).ok(),
+            logged: node.clone(),
+            peers: self.peers.clone(),
             options: Arc::clone(&self.options),
             growth: Arc::clone(&self.growth),
             on_stage: Arc::clone(&self.on_stage),
@@ -130,9 +130,9 @@ pub(crate) struct Client {
     sender: Sender,
     target: NodeId,
     purpose: Purpose,
-    address: String,
-    /// Absent if the member's address is none.
-    client: Option<ConsensusClient<Channel>>,
+    /// Where the log has it.
+    logged: Node,
+    peers: Peers,
     options: Arc<Options>,
     growth: Arc<Growth>,
     on_stage: OnStage,
@@ -140,8 +140,24 @@ pub(crate) struct Client {
 
 impl Client {
     fn connected<S: StateMachine>(&self) -> Result<ConsensusClient<Channel>, RPCError<Types<S>>> {
-        let bad = || unreachable::<S>(&format!("not an address: {:?}", self.address));
-        self.client.clone().ok_or_else(bad)
+        self.peers.consensus(&self.address(), self.purpose).map_err(|bad| unreachable::<S>(&bad))
+    }
+
+    fn address(&self) -> String {
+        self.sender.probes.addresses.rpc_of(self.target, &self.logged)
+    }
+
+    /// Nobody may lead without knowing the clocks of a majority.
+    async fn learn_clock<S: StateMachine>(
+        &self,
+        limit: Duration,
+    ) -> Result<(), RPCError<Types<S>>> {
+        if !self.sender.probes.has_heard(self.target) {
+            let address = self.address();
+            let asked = probe(&self.sender, &self.peers, self.target, &address);
+            self.call::<S, _>(RPCTypes::Vote, limit, asked.map_ok(tonic::Response::new)).await?;
+        }
+        Ok(())
     }
 
     /// Where messages to this member belong. Who is there is greeted first, unless that was done.
@@ -194,6 +210,7 @@ impl Client {
             pre_vote,
             transfer: request.leadership_transfer,
         };
+        self.learn_clock::<S>(option.hard_ttl()).await?;
         let mut client = self.connected::<S>()?;
         let reply = self.call::<S, _>(RPCTypes::Vote, option.hard_ttl(), client.vote(message));
         let reply = reply.await?;

@@ -139,11 +139,11 @@ impl Peers {
 
     pub(crate) fn consensus(
         &self,
-        node: &Node,
+        address: &str,
         purpose: Purpose,
     ) -> Result<ConsensusClient<Channel>, BadAddress> {
         let limit = self.message_bytes_max();
-        let client = ConsensusClient::new(self.channel_for(&node.rpc, purpose)?);
+        let client = ConsensusClient::new(self.channel_for(address, purpose)?);
         Ok(client.max_decoding_message_size(limit).max_encoding_message_size(limit))
     }
 

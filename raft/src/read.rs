@@ -207,7 +207,8 @@ impl<S: StateMachine> Rounds<S> {
             // It was just elected, or is about to hand over.
             return Err(ReadError::NoLeader);
         }
-        let client = self.peers.consensus(node, Purpose::Control);
+        let address = self.sender.probes.addresses.rpc_of(id, node);
+        let client = self.peers.consensus(&address, Purpose::Control);
         let mut client = client.map_err(|_| ReadError::NoLeader)?;
         let route = Some(self.sender.route(id).ok_or(ReadError::NoLeader)?);
         let request = wire::ReadIndexRequest { route };

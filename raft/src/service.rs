@@ -24,6 +24,7 @@ use tokio::sync::mpsc;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::consensus::Consensus;
+use crate::contact::Lost;
 use crate::convert::{
     Malformed, entry_in, log_id_out, required_vote, some_log_id_in, some_log_id_out, vote_out,
 };
@@ -99,6 +100,16 @@ impl<S: StateMachine> consensus_server::Consensus for ConsensusService<S> {
         let route = route.ok_or_else(|| Status::invalid_argument("no route"))?;
         let consensus = self.find(&route)?;
         greeting::answer(consensus.sender(), &route, greeting).await.map(Response::new)
+    }
+
+    async fn probe(
+        &self,
+        request: Request<wire::ProbeRequest>,
+    ) -> Result<Response<wire::ProbeReply>, Status> {
+        let wire::ProbeRequest { route, rpc } = request.into_inner();
+        let route = route.ok_or_else(|| Status::invalid_argument("no route"))?;
+        let reply = self.find(&route)?.answer_probe(&route, &rpc);
+        reply.map(Response::new).map_err(Status::failed_precondition)
     }
 
     async fn append(
@@ -187,8 +198,13 @@ impl<S: StateMachine> consensus_server::Consensus for ConsensusService<S> {
         let manifest = message.manifest.ok_or_else(|| malformed(Malformed("no manifest")))?;
         let manifest = Manifest::from_wire(manifest).map_err(malformed)?;
         let receiver = consensus.receiver();
+        let whole = manifest.clone();
         let offered = crate::beside::blocking(move || receiver.offer(vote, manifest)).await;
         Ok(Response::new(match offered {
+            Ok((_, files)) if !consensus.has_room_for(whole.bytes_of(&files)) => {
+                let refused = "its disk has no room for it".into();
+                wire::SnapshotWants { refused, ..Default::default() }
+            }
             Ok((transfer, files)) => wire::SnapshotWants { transfer, files, ..Default::default() },
             Err(error) => wire::SnapshotWants { refused: error.to_string(), ..Default::default() },
         }))
@@ -279,6 +295,9 @@ fn accepted<S: StateMachine>(
             let route = message.route.as_ref();
             let route = route.ok_or_else(|| Status::invalid_argument("no route"))?;
             consensus.check_route(route).map_err(Status::failed_precondition)?;
+            if !message.entries.is_empty() && consensus.refuses_entries() {
+                return Err(Status::unavailable(Lost::DiskFull.to_string()));
+            }
             count_received(&consensus, &message);
             append_in::<S>(message).map_err(malformed)
         });

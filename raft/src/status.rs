@@ -87,6 +87,11 @@ impl Status {
         self.members.get(&self.leader?)
     }
 
+    pub(crate) fn matched_by_others(&self) -> Vec<u64> {
+        let others = self.replication.iter().filter(|(id, _)| **id != self.node);
+        others.map(|(_, index)| *index).collect()
+    }
+
     pub(crate) fn of<S: StateMachine>(metrics: &RaftMetrics<Types<S>>, applied: u64) -> Self {
         let stored = &metrics.membership_config;
         let membership = stored.membership();

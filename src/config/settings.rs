@@ -242,7 +242,7 @@ settings! {
         /// Name of the cluster a first node founds. For people; clusters differ by their id.
         cluster_name: String = "default" .flag("cluster-name", "NAME");
         /// Members (HOST:PORT of any of them) of the cluster to join. Empty: an empty directory
-        /// founds a cluster of its own. Ignored once the directory belongs to a cluster.
+        /// founds a cluster of its own. A member looks there for others that have moved.
         join: Words = "" .flag("join", "HOST:PORT...");
         /// Password for the nodes that this one joins or follows, if they ask for one. Empty:
         /// `server.password`, which is right where all nodes have the same.

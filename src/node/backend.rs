@@ -47,6 +47,8 @@ pub(super) struct Report {
     pub(super) error: Option<String>,
     /// What takes long there now.
     pub(super) busy: Vec<String>,
+    /// What is wrong with its machine.
+    pub(super) warnings: Vec<String>,
 }
 
 /// What this node says about itself; the digest is taken when its state is at `digest_at`.
@@ -64,6 +66,7 @@ pub(super) async fn report(server: &Arc<Server>, replica: &Arc<Replica>, digest_
         disk_bytes: replica.disk_bytes(),
         version: env!("CARGO_PKG_VERSION").into(),
         busy: busy(server, replica),
+        warnings: super::events::warnings(&replica.consensus),
         requires_password: Some(server.requires_password()),
         level: feature_level(),
         barred: replica.barred().map(|barred| barred.why(&format!("node {}", status.node))),
@@ -288,7 +291,7 @@ fn warnings<'a>(reports: impl Iterator<Item = &'a Report> + Clone, status: &Stat
         )
     };
     let doubles = doubles.iter().filter(|id| status.members.contains_key(*id)).map(double);
-    reports.filter_map(|report| report.barred.clone()).chain(doubles).collect()
+    reports.flat_map(|it| it.barred.iter().chain(&it.warnings)).cloned().chain(doubles).collect()
 }
 
 fn commit_p99_us(server: &Server) -> Option<u64> {

@@ -27,6 +27,9 @@ struct Members {
     cluster_name: String,
     leader: Option<NodeId>,
     members: Vec<Member>,
+    /// The one that says so, where it is now.
+    #[serde(rename = "self")]
+    own: Option<Member>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -222,6 +225,30 @@ fn request_members(address: &str, login: Option<[String; 2]>) -> std::io::Result
 fn is_about_password(error: &ReplyError) -> bool {
     let text = error.to_string();
     ["NOAUTH", "NOPERM", "WRONGPASS"].iter().any(|code| text.starts_with(code))
+}
+
+/// Looks behind `node.join` for voters that have not answered this process yet: all may have moved at once.
+pub(super) async fn find_members(server: Arc<Server>) {
+    const PERIOD: Duration = Duration::from_secs(1);
+    let mut addresses = server.config.config().node.join.0.clone();
+    while !addresses.is_empty() {
+        tokio::time::sleep(PERIOD).await;
+        let consensus = server.replica.load().consensus.clone();
+        let is_found = |id: &NodeId| *id == consensus.node() || consensus.silence_of(*id).is_some();
+        if consensus.status().voters.iter().all(is_found) {
+            return;
+        }
+        for address in addresses.clone() {
+            match ask_members(address.clone(), server.config.peer_login()).await {
+                Ok(Members { own: Some(it), .. }) => consensus.hint_address(it.id, &it.rpc),
+                Err(error @ JoinError::Password(_)) => {
+                    tracing::warn!("{error}");
+                    addresses.retain(|other| *other != address);
+                }
+                _ => {}
+            }
+        }
+    }
 }
 
 /// Asks for a vote until this node has one, if it joined to become a voter.

@@ -8,6 +8,7 @@
 
 mod backend;
 mod control;
+mod events;
 mod evict;
 mod join;
 mod level;
@@ -113,6 +114,8 @@ async fn serve(live: Live, original_is_gone: bool) -> Result<(), Failure> {
     tokio::spawn(reclaim::run(Arc::clone(&server)));
     tokio::spawn(evict::run(Arc::clone(&server)));
     tokio::spawn(server::save_at_points(Arc::clone(&server)));
+    tokio::spawn(join::find_members(Arc::clone(&server)));
+    tokio::spawn(events::run(Arc::clone(&server)));
     tokio::spawn(level::run(Arc::clone(&server)));
     tokio::spawn(status::observe(Arc::clone(&server)));
     tokio::spawn(status::warn(Arc::clone(&server)));

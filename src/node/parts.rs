@@ -24,7 +24,7 @@ use crate::cli::Failure;
 use crate::clock::{LogClock, wall_clock_ms};
 use crate::config::{Config, Live};
 use crate::identity::{DataDir, Identity, Life};
-use crate::keyspace::{Current, Home, Keyspace, Observer};
+use crate::keyspace::{Home, Keyspace, Observer};
 use crate::router::{Broadcast, PackerLimits, Router, RouterContext, RouterLimits};
 use crate::server::{Observers, Pause, Replica, Server};
 use crate::telemetry::Metrics;
@@ -187,7 +187,8 @@ impl Parts {
             cluster: life.identity.cluster(),
             shard: SHARD,
             node: life.identity.node,
-            rpc: self.own_node(false).rpc,
+            addresses: self.own_node(false),
+            clock: Arc::new(wall_clock_ms),
             speakers,
             dir: life.shard_dir(),
             machine: keyspace.observed_by(self.observers.clone()),
@@ -202,7 +203,7 @@ impl Parts {
         self.found(&life, &consensus).await?;
         tokio::spawn(hold_until_joined(expecting, consensus.watch()));
         self.service.register(consensus.clone());
-        let context = self.context(&life, log_clock(&current));
+        let context = self.context(&life, LogClock::of(consensus.clone(), Arc::clone(&current)));
         self.observers.set_origin(context.node, context.incarnation);
         let (members, telemetry) = (consensus.watch(), Arc::clone(&self.telemetry));
         let bytes_max = config.limits.messages_bytes_max.as_usize();
@@ -469,11 +470,6 @@ fn store_options(config: &Config) -> storage::Options {
         inline_bytes_max: storage.inline_bytes_max.0 as usize,
         ..storage::Options::default()
     }
-}
-
-fn log_clock(current: &Current) -> LogClock {
-    let current = Arc::clone(current);
-    LogClock::new(Arc::new(wall_clock_ms), Arc::new(move || current.load().log_time()))
 }
 
 fn raft_options(config: &Config) -> raft::Options {

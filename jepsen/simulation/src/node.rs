@@ -312,7 +312,8 @@ impl Boot {
             cluster: CLUSTER,
             shard: SHARD,
             node: self.node,
-            rpc: Network::address(self.node),
+            addresses: crate::world::member(self.node),
+            clock: self.wall_clock(),
             // What it has heard of the others survives as its files do.
             speakers: Speakers::open(&self.dir.join("PEERS"), self.starts.clone())?,
             dir: self.dir.join("shard"),
@@ -331,6 +332,11 @@ impl Boot {
         self.serve(&consensus, &router, &peers);
         let (node, life, log) = (self.node, self.life, wal.id());
         Ok(Parts { node, life, consensus, router, current, log, flushed })
+    }
+
+    fn wall_clock(&self) -> raft::Clock {
+        let skew_ms = Arc::clone(&self.skew_ms);
+        Arc::new(move || wall_clock_ms().saturating_add_signed(skew_ms.load(Ordering::Relaxed)))
     }
 
     fn on_stage(&self) -> OnStage {
@@ -374,15 +380,13 @@ impl Boot {
         peers: &Peers,
         current: Current,
     ) -> Router {
-        let skew_ms = Arc::clone(&self.skew_ms);
-        let clock = move || wall_clock_ms().saturating_add_signed(skew_ms.load(Ordering::Relaxed));
         let context = RouterContext {
             cluster: Bytes::copy_from_slice(&CLUSTER.0),
             shard: SHARD,
             node: self.node,
             incarnation: self.life,
             threads: Threads::new(runtime.clone(), runtime),
-            clock: LogClock::new(Arc::new(clock), Arc::new(move || current.load().log_time())),
+            clock: LogClock::of(consensus.clone(), current),
         };
         let telemetry = Arc::new(Metrics::new(talus::commands::names()));
         Router::start(context, consensus.clone(), peers.clone(), telemetry, LIMITS, PACKER)
@@ -391,7 +395,7 @@ impl Boot {
     fn serve(&self, consensus: &Consensus<Keyspace>, router: &Router, peers: &Peers) {
         let service = ConsensusService::default();
         service.register(consensus.clone());
-        let cluster = Forwarding { node: self.node, packer: router.packer() };
+        let cluster = Forwarding { router: router.clone() };
         let server = raft::server()
             .add_service(service.server(peers.message_bytes_max()))
             .add_service(ClusterServer::new(cluster));
@@ -450,8 +454,7 @@ async fn write_log(
 
 /// Forwarded writes; the rest of that service is not part of the simulation.
 struct Forwarding {
-    node: NodeId,
-    packer: Packer,
+    router: Router,
 }
 
 type Answer<T> = Result<Response<T>, Status>;

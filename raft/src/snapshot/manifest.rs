@@ -3,6 +3,7 @@
 //! On disk: one byte of version, the CRC32 of the rest (little endian), a
 //! `talus.node.v1.SnapshotManifest`. Between nodes: the message alone.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::Path;
@@ -33,6 +34,12 @@ impl Manifest {
             Some(id) => format!("{:020}-{:010}", id.index, id.leader_id.term),
             None => "empty".into(),
         }
+    }
+
+    /// How much has to be sent to a receiver that wants these.
+    pub fn bytes_of(&self, wants: &[wire::SnapshotWant]) -> u64 {
+        let offsets = BTreeMap::from_iter(wants.iter().map(|want| (&want.name, want.offset)));
+        self.files.iter().filter_map(|file| file.size.checked_sub(*offsets.get(&file.name)?)).sum()
     }
 
     pub fn to_wire(&self) -> wire::SnapshotManifest {

@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::support::list::{Shared, State};
-use crate::support::proxy::Proxy;
 use crate::support::{CLUSTER, Disk, TestNode, eventually, info};
 use bytes::Bytes;
 use raft::{Options, SnapshotError, founding_record};
@@ -50,8 +49,8 @@ async fn a_lagging_learner_resumes_a_broken_transfer_under_writes() {
     fill(&leader, 2048).await;
     eventually("a purge", || leader.consensus.status().purged > 1000).await;
     let size = (2048 * ITEM) as u64;
-    let learner = Disk::new(2).await;
-    let proxy = Proxy::start(learner.address).await;
+    let mut learner = Disk::new(2).await;
+    let proxy = learner.proxy().await;
     let learner = learner.start(options()).await;
     let done = Arc::new(AtomicBool::new(false));
     let writer = tokio::spawn({
@@ -82,8 +81,8 @@ async fn a_lagging_learner_resumes_a_broken_transfer_under_writes() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_slow_member_keeps_no_log_from_being_purged() {
     let leader = alone().await;
-    let learner = Disk::new(2).await;
-    let proxy = Proxy::start(learner.address).await;
+    let mut learner = Disk::new(2).await;
+    let proxy = learner.proxy().await;
     let learner = learner.start(options()).await;
     leader.consensus.add_learner(2, info(proxy.address)).await.expect("added");
     leader.write("first").await.expect("written");
@@ -104,8 +103,8 @@ async fn a_slow_member_keeps_no_log_from_being_purged() {
 async fn an_entry_crosses_a_link_that_takes_longer_than_a_stream_may_be_idle() {
     let options = Options { idle_timeout: Duration::from_millis(300), ..Options::default() };
     let leader = alone_with(options.clone()).await;
-    let learner = Disk::new(2).await;
-    let proxy = Proxy::start(learner.address).await;
+    let mut learner = Disk::new(2).await;
+    let proxy = learner.proxy().await;
     let learner = learner.start(options).await;
     leader.consensus.add_learner(2, info(proxy.address)).await.expect("added");
     proxy.slow_down(100);

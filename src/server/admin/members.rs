@@ -10,7 +10,10 @@ use crate::server::Server;
 pub fn members(server: &Server) -> Reply {
     let replica = server.replica.load();
     let name = &replica.identity.cluster_name;
-    Reply::bulk(describe(&Place::of(&replica), name).to_string())
+    let mut members = describe(&Place::of(&replica), name);
+    members["self"] =
+        json!({ "id": replica.identity.node, "rpc": replica.consensus.own_addresses().rpc });
+    Reply::bulk(members.to_string())
 }
 
 fn describe(place: &Place, name: &str) -> Value {

@@ -28,6 +28,7 @@ pub const CLUSTER: ClusterId = ClusterId(*b"cluster-of-tests");
 pub struct Disk {
     pub id: NodeId,
     pub address: SocketAddr,
+    advertised: SocketAddr,
     pub dir: TempDir,
     pub starts: Starts,
 }
@@ -54,7 +55,14 @@ impl Disk {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("binds");
         let address = listener.local_addr().expect("bound");
         let dir = tempfile::tempdir().expect("creates");
-        Self { id, address, dir, starts: Starts::default() }
+        Self { id, address, advertised: address, dir, starts: Starts::default() }
+    }
+
+    /// From now on others are to reach it by a proxy.
+    pub async fn proxy(&mut self) -> proxy::Proxy {
+        let proxy = proxy::Proxy::start(self.address).await;
+        self.advertised = proxy.address;
+        proxy
     }
 
     pub async fn start(self, options: Options) -> TestNode {
@@ -84,7 +92,8 @@ impl Disk {
             cluster,
             shard: ShardId(0),
             node: self.id,
-            rpc: self.address.to_string(),
+            addresses: info(self.advertised),
+            clock: Arc::new(|| 0),
             speakers: Speakers::open(&self.dir.path().join("PEERS"), self.starts.clone())
                 .expect("opens"),
             dir: self.dir.path().join("shard"),

@@ -1,0 +1,160 @@
+//! What members tell each other outside of the log, because it must be known without a leader: where they are
+//! (`addresses`), what time it is (`clocks`), and how full their disks are (`room`).
+//!
+//! Each asks the others twice a second. Nothing of it is kept over a restart.
+//!
+//! Invariants
+//! * A reply counts only if it comes from the process that was greeted: never from a copy of a member.
+//! * The safety of consensus depends on none of it.
+
+mod addresses;
+mod clocks;
+mod room;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use proto::node::v1 as wire;
+use tokio::time::{Instant, sleep, timeout};
+use tonic::Status;
+
+use crate::consensus::{Consensus, Inner};
+use crate::greeting::greet;
+use crate::machine::StateMachine;
+use crate::network::Sender;
+use crate::peers::{Peers, Purpose};
+use crate::types::{Node, NodeId};
+use addresses::Addresses;
+
+pub use clocks::Clock;
+pub use room::Room;
+
+/// Between two rounds.
+const PERIOD: Duration = Duration::from_millis(500);
+/// How long a probe may take, and for how long a member counts as present after it.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// What this node tells, and what it was told.
+pub(crate) struct Probes {
+    pub addresses: Addresses,
+    clock: Clock,
+    /// With the bytes that are free.
+    room: Mutex<(Room, u64)>,
+    samples: Mutex<BTreeMap<NodeId, Sample>>,
+}
+
+/// The last reply of a member, which it made between two moments.
+#[derive(Clone, Copy)]
+struct Sample {
+    asked: Instant,
+    answered: Instant,
+    clock_ms: u64,
+    room: Room,
+}
+
+impl Probes {
+    pub fn new(own: Node, clock: Clock) -> Self {
+        let room = Mutex::new((Room::Enough, u64::MAX));
+        Self { addresses: Addresses::new(own), clock, room, samples: Mutex::default() }
+    }
+
+    pub fn has_heard(&self, id: NodeId) -> bool {
+        self.samples.lock().contains_key(&id)
+    }
+
+    fn recent(&self, id: NodeId) -> Option<Sample> {
+        self.samples.lock().get(&id).copied().filter(|it| it.answered.elapsed() < PATIENCE)
+    }
+}
+
+/// Asks a member at an address, and takes note of its reply.
+pub(crate) async fn probe(
+    sender: &Sender,
+    peers: &Peers,
+    id: NodeId,
+    address: &str,
+) -> Result<wire::ProbeReply, Status> {
+    let Sender { probes, speakers, .. } = sender;
+    let client = peers.consensus(address, Purpose::Control);
+    let mut client = client.map_err(|bad| Status::unavailable(bad.to_string()))?;
+    let (route, rpc) = (Some(sender.route_between(id, (0, 0))), probes.addresses.own.rpc.clone());
+    let asked = Instant::now();
+    let reply = client.probe(wire::ProbeRequest { route, rpc }).await?.into_inner();
+    let (answered, room) = (Instant::now(), Room::from_wire(reply.room));
+    if reply.start != speakers.last(id) {
+        greet(sender, client, id).await?;
+    }
+    if reply.start != speakers.last(id) {
+        return Err(Status::unavailable("another process has greeted meanwhile"));
+    }
+    probes.samples.lock().insert(id, Sample { asked, answered, clock_ms: reply.clock_ms, room });
+    probes.addresses.learn(sender.node, id, address, &reply);
+    Ok(reply)
+}
+
+/// Probes the members until the shard ends. Nobody waits for one that is slow.
+pub(crate) async fn run<S: StateMachine>(inner: Weak<Inner<S>>) {
+    while let Some(inner) = inner.upgrade().filter(|it| it.metrics().running_state.is_ok()) {
+        let Sender { probes, node, .. } = inner.sender();
+        let status = inner.status.borrow().clone();
+        probes.samples.lock().retain(|id, _| status.members.contains_key(id));
+        for (id, address) in probes.addresses.take_candidates(&status.members) {
+            if id != *node && (status.voters.contains(node) || status.voters.contains(&id)) {
+                let (sender, peers) = (inner.sender().clone(), inner.peers().clone());
+                let asked = async move { probe(&sender, &peers, id, &address).await };
+                tokio::spawn(timeout(PATIENCE, asked));
+            }
+        }
+        drop(inner);
+        sleep(PERIOD).await;
+    }
+}
+
+/// What probes have told.
+impl<S: StateMachine> Consensus<S> {
+    /// How long ago a member has answered this process; none if it never has. Learners do not ask each other.
+    pub fn silence_of(&self, id: NodeId) -> Option<Duration> {
+        self.probes().samples.lock().get(&id).map(|sample| sample.answered.elapsed())
+    }
+
+    /// For each member but the leader, the index up to which it has the log. Empty if no leader tells.
+    pub async fn matched(&self) -> Vec<u64> {
+        let (status, inner) = (self.status(), self.inner());
+        let elsewhere = status.leader.filter(|leader| *leader != status.node);
+        let Some((id, node)) = elsewhere.zip(status.leader_node()) else {
+            return status.matched_by_others();
+        };
+        let asked = probe(self.sender(), inner.peers(), id, &node.rpc);
+        let reply = timeout(self.options().lease(), asked).await;
+        reply.ok().and_then(Result::ok).unwrap_or_default().matched
+    }
+
+    pub(crate) fn answer_probe(
+        &self,
+        route: &wire::Route,
+        rpc: &str,
+    ) -> Result<wire::ProbeReply, String> {
+        let Sender { probes, speakers, .. } = self.sender();
+        self.sender().expects(route)?;
+        speakers.may_speak()?;
+        probes.addresses.hint(route.source, rpc);
+        let recent =
+            probes.addresses.all().into_iter().filter(|(id, _)| probes.recent(*id).is_some());
+        Ok(wire::ProbeReply {
+            start: speakers.starts().last(),
+            info: Some(probes.addresses.own.clone().into()),
+            clock_ms: (probes.clock)(),
+            room: self.room() as u32,
+            members: recent
+                .map(|(id, node)| wire::Member { id, info: Some(node.into()) })
+                .collect(),
+            matched: self.status().matched_by_others(),
+        })
+    }
+
+    fn probes(&self) -> &Arc<Probes> {
+        &self.sender().probes
+    }
+}

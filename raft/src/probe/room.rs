@@ -1,0 +1,74 @@
+//! What follows from the room on the members' disks.
+//!
+//! An error of the log or the state machine stops a node, so one that is nearly full refuses in the transport what it
+//! could not store. It goes on answering heartbeats and votes.
+
+use crate::consensus::Consensus;
+use crate::machine::StateMachine;
+use crate::types::NodeId;
+
+/// How much of a disk is free.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Room {
+    /// The data may grow.
+    Enough = 0,
+    /// It should not.
+    Low = 1,
+    /// Next to nothing.
+    Exhausted = 2,
+}
+
+impl Room {
+    pub(super) fn from_wire(number: u32) -> Self {
+        match number {
+            0 => Self::Enough,
+            1 => Self::Low,
+            _ => Self::Exhausted,
+        }
+    }
+}
+
+/// Room on disks.
+impl<S: StateMachine> Consensus<S> {
+    /// Tells how this node's disk is.
+    pub fn set_room(&self, room: Room, free_bytes: u64) {
+        *self.probes().room.lock() = (room, free_bytes);
+    }
+
+    /// What was told last.
+    pub fn room(&self) -> Room {
+        self.probes().room.lock().0
+    }
+
+    /// Whether disks keep the data from growing: fewer than a majority of the voters have enough room, or this node
+    /// leads and has none.
+    pub fn lacks_room(&self) -> bool {
+        let is_any_short = !self.voters_with(|room| room != Room::Enough).is_empty();
+        (is_any_short && !self.has_majority_with(|room| room == Room::Enough))
+            || (self.room() == Room::Exhausted && self.status().is_leader())
+    }
+
+    /// The voters that are present, and whose room `fits`.
+    pub fn voters_with(&self, fits: impl Fn(Room) -> bool) -> Vec<NodeId> {
+        let room_of = |id| match id == self.node() {
+            true => Some(self.room()),
+            false => self.probes().recent(id).map(|sample| sample.room),
+        };
+        let voters = self.inner().status.borrow().voters.clone();
+        voters.into_iter().filter(|id| room_of(*id).is_some_and(&fits)).collect()
+    }
+
+    /// Only if the others can do without this node: else not even what deletes would be committed.
+    pub(crate) fn refuses_entries(&self) -> bool {
+        self.room() == Room::Exhausted && self.has_majority_with(|room| room != Room::Exhausted)
+    }
+
+    /// Whether so much more of a snapshot leaves room to install it.
+    pub(crate) fn has_room_for(&self, bytes: u64) -> bool {
+        bytes <= self.probes().room.lock().1 / 10 * 9
+    }
+
+    fn has_majority_with(&self, fits: impl Fn(Room) -> bool) -> bool {
+        2 * self.voters_with(fits).len() > self.inner().status.borrow().voters.len()
+    }
+}

@@ -1,0 +1,74 @@
+//! What happens to a cluster, for the log that people read: a line when it begins, and one when it is over.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use raft::{Consensus, NodeId, Room, Status};
+
+use crate::clock::{now, wall_clock_ms};
+use crate::keyspace::Keyspace;
+use crate::server::Server;
+
+const PERIOD: Duration = Duration::from_millis(250);
+/// A member is missed after so long.
+const SILENCE_MAX: Duration = Duration::from_secs(3);
+/// A clock is wrong that differs by more from the majority's.
+const SKEW_MS_MAX: u64 = 1000;
+
+/// Logs for as long as the node runs.
+pub(super) async fn run(server: Arc<Server>) {
+    let (mut led, mut troubles, mut met) = (None, BTreeSet::new(), BTreeMap::new());
+    loop {
+        tokio::time::sleep(PERIOD).await;
+        let consensus = &server.replica.load().consensus;
+        let status = consensus.status();
+        if let Some(leader) = status.leader
+            && led.replace((leader, status.term)) != led
+        {
+            tracing::info!(term = status.term, "{} leads", name(&status, leader));
+        }
+        let mut present = BTreeSet::from_iter(warnings(consensus));
+        met = status.voters.iter().map(|id| (*id, met.remove(id).unwrap_or_else(now))).collect();
+        present.extend(absences(consensus, &status, &met));
+        present.difference(&troubles).for_each(|trouble| tracing::warn!("{trouble}"));
+        for trouble in troubles.difference(&present) {
+            tracing::info!("over: {}", trouble.split(';').next().unwrap_or(trouble));
+        }
+        troubles = present;
+    }
+}
+
+/// What is wrong with this node's machine; after a semicolon, what to do.
+pub(super) fn warnings(consensus: &Consensus<Keyspace>) -> Vec<String> {
+    let node = consensus.node();
+    let skew_ms = consensus.agreed_time_ms().abs_diff(wall_clock_ms());
+    let clock = (skew_ms > SKEW_MS_MAX).then(|| {
+        format!(
+            "the clock of node {node} differs from the majority's, by which keys expire; set it"
+        )
+    });
+    let disk = (consensus.room() != Room::Enough).then(|| {
+        format!("the disk of node {node} is full (storage.disk_free_min); make room or delete keys")
+    });
+    clock.into_iter().chain(disk).collect()
+}
+
+/// Members that answer no more, and voters that never have since they were `met`.
+fn absences(
+    consensus: &Consensus<Keyspace>,
+    status: &Status,
+    met: &BTreeMap<NodeId, Instant>,
+) -> Vec<String> {
+    let is_absent = |id: &&NodeId| {
+        consensus.silence_of(**id).or(met.get(id).map(Instant::elapsed)) > Some(SILENCE_MAX)
+    };
+    let absent = status.members.keys().filter(|id| **id != status.node).filter(is_absent);
+    let help = "if it is gone for good: talus cluster remove";
+    absent.map(|id| format!("{} does not answer; {help} {id}", name(status, *id))).collect()
+}
+
+fn name(status: &Status, id: NodeId) -> String {
+    let place = status.members.get(&id).map(|node| format!(" at {}", node.resp));
+    format!("node {id}{}", place.unwrap_or_default())
+}

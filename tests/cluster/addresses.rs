@@ -1,0 +1,61 @@
+//! Members that come back somewhere else.
+
+use resp::Reply;
+
+use crate::processes::{Cluster, Node};
+
+/// Starts a node's directory at other ports.
+fn move_node(cluster: &mut Cluster, node: usize, args: &[&str]) {
+    cluster.nodes[node].kill();
+    cluster.nodes[node] = Node::start_in(cluster.nodes[node].dir().to_owned(), args);
+}
+
+fn assert_whole(cluster: &Cluster) {
+    for node in &cluster.nodes {
+        cluster.wait_for("all to be found", |_| node.get("/v1/cluster")["health"] == "healthy");
+        assert!(!node.ask(&["INCR", "count"]).is_error());
+    }
+    assert_eq!(cluster.nodes[0].ask(&["GET", "count"]), Reply::bulk("3"));
+}
+
+#[test]
+fn two_that_have_moved_find_each_other_by_the_third() {
+    let mut cluster = Cluster::start(3);
+    cluster.nodes[1].kill();
+    move_node(&mut cluster, 0, &[]);
+    move_node(&mut cluster, 1, &["--advertise=localhost"]);
+    assert_whole(&cluster);
+    cluster.id_at(&format!("localhost:{}", cluster.nodes[1].port));
+}
+
+#[test]
+fn all_may_move_if_they_are_told_where_one_is() {
+    let mut cluster = Cluster::start(3);
+    cluster.await_health();
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    move_node(&mut cluster, 2, &[]);
+    let join = format!("--join=localhost:{}", cluster.nodes[2].port);
+    (0..2).for_each(|node| move_node(&mut cluster, node, &[&join]));
+    assert_whole(&cluster);
+    cluster.assert_equal_digests();
+}
+
+#[test]
+fn a_single_node_that_has_moved_can_be_joined() {
+    let mut cluster = Cluster::start(1);
+    move_node(&mut cluster, 0, &[]);
+    cluster.join(&[]);
+    cluster.wait_for("two voters", |c| c.voters() == 2);
+}
+
+#[test]
+fn an_address_at_which_nobody_answers_replaces_no_other() {
+    let mut cluster = Cluster::start(3);
+    let (id, node) = (cluster.id(2), cluster.nodes.remove(2));
+    let dir = node.dir().to_owned();
+    cluster.nodes.push(node.move_to(dir, &["--advertise=127.0.0.9"]));
+    cluster.wait_for("it to lead", |c| c.nodes[0].cli(&["transfer", &id.to_string()]).0 == 0);
+    std::thread::sleep(std::time::Duration::from_secs(2));
+    assert_whole(&cluster);
+    assert_eq!(cluster.id(2), id);
+}
