@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use resp::Reply;
+
 use crate::load::{Counting, Load, assert_found};
 use crate::processes::{Cluster, cli_at, free_port};
 use crate::settle;
@@ -46,7 +48,7 @@ fn every_change_is_done_under_load() {
     take_snapshots(&cluster);
     let (counted, tallies) = (counting.stop(), load.stop());
     for node in &cluster.nodes[..3] {
-        assert_eq!(node.ask(&["GET", "counter"]), resp::Reply::bulk(counted.to_string()));
+        assert_eq!(node.ask(&["GET", "counter"]), Reply::bulk(counted.to_string()));
         assert_found(&node.address(), &tallies);
     }
     assert!(tallies.iter().all(|t| t.refused.is_empty() && t.uncertain == 0), "a write failed");
@@ -108,7 +110,7 @@ fn what_would_break_something_is_refused_and_says_what() {
     let last = cluster.id(leader).to_string();
     refused(&cluster, &["remove", &last], "is the last voter");
     refused(&cluster, &["demote", &last], "is the last voter");
-    assert_eq!(cluster.nodes[leader].ask(&["SET", "k", "v"]), resp::Reply::OK);
+    assert_eq!(cluster.nodes[leader].ask(&["SET", "k", "v"]), Reply::OK);
 }
 
 /// Of three voters, one has just been killed: to take another away, or to hand over to the dead one,
@@ -128,7 +130,7 @@ fn who_died_a_moment_ago_is_not_counted_on() {
         cluster.nodes[dead].kill();
         let (code, text) = cluster.nodes[leader].cli(&[verb, target]);
         assert!(code == 3 && text.contains(&why), "{verb}: {code}, {text}");
-        assert_eq!(cluster.nodes[leader].ask(&["SET", verb, "v"]), resp::Reply::OK);
+        assert_eq!(cluster.nodes[leader].ask(&["SET", verb, "v"]), Reply::OK);
         assert_eq!((cluster.voters(), cluster.members()), (3, 3), "it was refused, and done");
         cluster.nodes[dead].restart();
     }
@@ -183,4 +185,16 @@ fn a_leader_steps_down_and_goes_when_it_is_told_to() {
     await_sizes(&cluster, 2, 2);
     let tallies = load.stop();
     assert_found(&cluster.nodes[(leader + 1) % 3].address(), &tallies);
+}
+
+#[test]
+fn wait_counts_the_same_members_at_every_node() {
+    let mut cluster = Cluster::start(3);
+    for (others, timeout) in [(2, "0"), (1, "1000")] {
+        for node in &cluster.nodes {
+            assert_eq!(node.ask(&["SET", "k", "v"]), Reply::OK);
+            assert_eq!(node.ask(&["WAIT", "2", timeout]), Reply::Integer(others));
+        }
+        cluster.nodes.remove((cluster.await_leader() + 1) % cluster.nodes.len());
+    }
 }
