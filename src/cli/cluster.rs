@@ -71,36 +71,35 @@ enum Verb {
     },
     /// Make a learner that has caught up a voter
     Promote {
-        /// Its id
-        id: u64,
+        /// Its id, or HOST:PORT
+        member: String,
     },
     /// Make a voter a learner
     Demote {
-        /// Its id
-        id: u64,
+        /// Its id, or HOST:PORT
+        member: String,
     },
     /// Remove a member for good
     Remove {
-        /// Its id
-        id: u64,
+        /// Its id, or HOST:PORT
+        member: String,
         /// Even if what remains has no quorum
         #[arg(long)]
         force: bool,
     },
     /// Let a learner take the place of a member
     Replace {
-        /// The member that goes
-        #[arg(value_name = "OLD_ID")]
-        old: u64,
+        /// The member that goes: its id, or HOST:PORT
+        #[arg(value_name = "OLD_MEMBER")]
+        old: String,
         /// The learner that comes
-        #[arg(value_name = "NEW_ID")]
-        new: u64,
+        #[arg(value_name = "NEW_MEMBER")]
+        new: String,
     },
     /// Make another voter the leader
     Transfer {
-        /// Its id
-        #[arg(value_name = "ID")]
-        to: u64,
+        /// Its id, or HOST:PORT
+        member: String,
     },
     /// Take a snapshot on the node that is asked
     Snapshot,
@@ -117,7 +116,7 @@ impl Cluster {
             Verb::Status { watch: None } => self.status(&client, table::status),
             Verb::Health => self.status(&client, |view| table::sentence(view) + "\n"),
             Verb::Digest => self.digest(&client),
-            verb => self.act(&client, request(verb)),
+            verb => self.act(&client, request(&client, verb)?),
         }
     }
 
@@ -187,25 +186,41 @@ fn read_token(file: &PathBuf) -> Result<String, Failure> {
 }
 
 /// What changes something, as a request.
-fn request(verb: &Verb) -> (Method, String, Option<Value>) {
+fn request(client: &Client, verb: &Verb) -> Result<(Method, String, Option<Value>), Failure> {
+    let path = |member, rest| id_of(client, member).map(|id| format!("/v1/members/{id}{rest}"));
     let post = |path: String, body| (Method::POST, path, body);
-    match verb {
+    Ok(match verb {
         Verb::AddLearner { address, rpc, http } => {
             let body = json!({ "resp": address, "rpc": rpc, "http": http });
             post("/v1/members".into(), Some(body))
         }
-        Verb::Promote { id } => post(format!("/v1/members/{id}/promote"), None),
-        Verb::Demote { id } => post(format!("/v1/members/{id}/demote"), None),
-        Verb::Remove { id, force } => {
-            (Method::DELETE, format!("/v1/members/{id}?force={force}"), None)
+        Verb::Promote { member } => post(path(member, "/promote")?, None),
+        Verb::Demote { member } => post(path(member, "/demote")?, None),
+        Verb::Remove { member, force } => {
+            (Method::DELETE, path(member, "?force=")? + &force.to_string(), None)
         }
         Verb::Replace { old, new } => {
-            post(format!("/v1/members/{old}/replace"), Some(json!({ "with": new })))
+            post(path(old, "/replace")?, Some(json!({ "with": id_of(client, new)? })))
         }
-        Verb::Transfer { to } => post("/v1/leader/transfer".into(), Some(json!({ "to": to }))),
+        Verb::Transfer { member } => {
+            post("/v1/leader/transfer".into(), Some(json!({ "to": id_of(client, member)? })))
+        }
         Verb::Snapshot => post("/v1/snapshot".into(), None),
         Verb::Status { .. } | Verb::Health => (Method::GET, "/v1/cluster".into(), None),
         Verb::Digest => (Method::GET, "/v1/digest".into(), None),
+    })
+}
+
+/// Of a member that is named by its id, or by its address for Redis clients.
+fn id_of(client: &Client, member: &str) -> Result<u64, Failure> {
+    if let Ok(id) = member.parse() {
+        return Ok(id);
+    }
+    let view: ClusterView = client.ask(Method::GET, "/v1/cluster", None)?;
+    match Vec::from_iter(view.members.iter().filter(|it| it.resp == member))[..] {
+        [only] => Ok(only.id),
+        ref all => Err(Failure::new(format!("{} members are at {member}", all.len()))
+            .help("`talus cluster status` shows ids and addresses")),
     }
 }
 

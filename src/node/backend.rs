@@ -10,7 +10,7 @@ use proto::node::v1::cluster_client::ClusterClient;
 use raft::{MembershipError, Node, NodeId, Status};
 use serde::{Deserialize, Serialize};
 
-use super::service::ask_leader;
+use super::service::{ask_digest, ask_leader};
 use crate::admin::backend::{
     Answer, MemberView, NewMember, ReplicaDigest, Role, State, open_members,
 };
@@ -137,7 +137,14 @@ impl AdminBackend for Backend {
     }
 
     fn digest(&self) -> Answer<'_, DigestView> {
-        Box::pin(digest(&self.server))
+        Box::pin(async move {
+            let replica = self.server.replica.load_full();
+            stay(&replica)?;
+            match replica.consensus.status().is_leader() {
+                true => digest(&self.server).await,
+                false => ask_digest(&replica).await,
+            }
+        })
     }
 
     fn metrics(&self) -> String {
@@ -390,15 +397,14 @@ fn role(id: NodeId, node: &Node, status: &Status) -> Role {
 }
 
 /// How long a replica may take over its digest.
-const DIGEST_MAX: Duration = Duration::from_secs(300);
+pub(super) const DIGEST_MAX: Duration = Duration::from_secs(300);
 
 /// Holds writes for a moment, so that every replica comes to stand at the same log index, and has
 /// each take the digest of that state; the writes go on while the digests are computed.
-async fn digest(server: &Arc<Server>) -> Result<DigestView, Refusal> {
+pub(super) async fn digest(server: &Arc<Server>) -> Result<DigestView, Refusal> {
     let replica = server.replica.load_full();
     if !replica.consensus.status().is_leader() {
-        let help = "ask the leader: `talus cluster status` shows which node that is";
-        return Err(Refusal::new(Code::NotLeader, "only the leader can hold writes").help(help));
+        return Err(Refusal::new(Code::NoLeader, "the leader has changed").help("ask again"));
     }
     let hold = replica.router.packer().hold().await;
     let status = replica.consensus.status();

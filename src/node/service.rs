@@ -11,14 +11,19 @@ use proto::node::v1::{
     PublishRequest, Route, StatusReply, StatusRequest, SubscriptionsReply, SubscriptionsRequest,
 };
 use raft::{MembershipError, Mutant, Node, NodeId};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use tokio::task::coop;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::backend;
-use crate::admin::{Action, Done, Refusal, refusal::Code};
+use crate::admin::{Action, DigestView, Done, Refusal, refusal::Code};
 use crate::router::ForwardStream;
 use crate::server::{MonitorStream, Replica, Server, serve_monitor};
 use crate::threads::Place;
+
+/// The verb of the one administrative request that is no [`Action`].
+const DIGEST: &str = "digest";
 
 /// The service.
 #[derive(Clone)]
@@ -73,13 +78,15 @@ impl Cluster for ClusterService {
     async fn admin(&self, request: Request<AdminRequest>) -> Answer<AdminReply> {
         let request = request.into_inner();
         let replica = self.server.replica.load_full();
+        if request.verb == DIGEST {
+            let server = Arc::clone(&self.server);
+            let digest = async move { answer(backend::digest(&server).await) };
+            let digest = self.server.threads.at(Place::Clients).spawn(digest).await;
+            return digest.map_err(|error| Status::internal(error.to_string()));
+        }
         let action: Action = serde_json::from_slice(&request.body)
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let reply = match backend::run_here(&replica, &action).await {
-            Ok(done) => answer(200, &done),
-            Err(refusal) => answer(u32::from(refusal.code.status().as_u16()), &refusal),
-        };
-        Ok(Response::new(reply))
+        Ok(answer(backend::run_here(&replica, &action).await))
     }
 
     async fn status(&self, request: Request<StatusRequest>) -> Answer<StatusReply> {
@@ -146,9 +153,12 @@ async fn tell_all(
     Ok(())
 }
 
-fn answer(status: u32, body: &impl serde::Serialize) -> AdminReply {
-    let body = serde_json::to_vec(body).unwrap_or_default();
-    AdminReply { status, body: body.into() }
+fn answer(outcome: Result<impl Serialize, Refusal>) -> Response<AdminReply> {
+    let (status, body) = match outcome {
+        Ok(done) => (200, serde_json::to_vec(&done)),
+        Err(refusal) => (refusal.code.status().as_u16(), serde_json::to_vec(&refusal)),
+    };
+    Response::new(AdminReply { status: status.into(), body: body.unwrap_or_default().into() })
 }
 
 /// Gives an id to a node that has none; adds one that has, if its version knows the log's feature
@@ -209,17 +219,33 @@ async fn led(replica: &Replica) -> raft::Status {
 
 /// Has the leader do it, wherever that is.
 pub(super) async fn ask_leader(replica: &Replica, action: &Action) -> Result<Done, Refusal> {
+    let body = serde_json::to_vec(action).unwrap_or_default().into();
+    call_leader(replica, AdminRequest { verb: "action".into(), body }, CHANGE_MAX).await
+}
+
+/// Has the leader compare the replicas.
+pub(super) async fn ask_digest(replica: &Replica) -> Result<DigestView, Refusal> {
+    let request = AdminRequest { verb: DIGEST.into(), body: Bytes::new() };
+    call_leader(replica, request, backend::DIGEST_MAX).await
+}
+
+async fn call_leader<T: DeserializeOwned>(
+    replica: &Replica,
+    request: AdminRequest,
+    limit: Duration,
+) -> Result<T, Refusal> {
+    const HELP: &str =
+        "a leader needs a quorum of voters: `talus cluster status` shows who is missing";
+    let no_leader = |why: String| Refusal::new(Code::NoLeader, why).help(HELP);
     let status = led(replica).await;
-    let leader = status
-        .leader_node()
-        .ok_or_else(|| Refusal::new(Code::NoLeader, "there is no leader now"))?;
-    let unreachable =
-        |why: String| Refusal::new(Code::NoLeader, format!("the leader at {}: {why}", leader.rpc));
+    let leader = status.leader_node().ok_or_else(|| no_leader("there is no leader now".into()))?;
+    let unreachable = |why: String| {
+        tracing::debug!(why, "the leader was not reached");
+        no_leader(format!("the last known leader, at {}, does not answer", leader.resp))
+    };
     let channel = replica.peers.channel(leader).map_err(|e| unreachable(e.to_string()))?;
-    let body = serde_json::to_vec(action).unwrap_or_default();
-    let request = AdminRequest { verb: "action".into(), body: body.into() };
     let mut client = ClusterClient::new(channel);
-    let reply = tokio::time::timeout(CHANGE_MAX, client.admin(request))
+    let reply = tokio::time::timeout(limit, client.admin(request))
         .await
         .map_err(|_| Refusal::new(Code::Timeout, "the leader did not answer in time"))?
         .map_err(|status| unreachable(status.message().to_owned()))?

@@ -198,3 +198,16 @@ fn wait_counts_the_same_members_at_every_node() {
         cluster.nodes.remove((cluster.await_leader() + 1) % cluster.nodes.len());
     }
 }
+
+#[test]
+fn any_node_takes_any_command_and_says_when_it_lacks_a_quorum() {
+    let mut cluster = Cluster::start(3);
+    let leader = cluster.nodes[2].address();
+    assert_eq!(cluster.nodes[0].cli(&["transfer", &leader]).0, 0);
+    assert_eq!(cluster.await_leader(), 2);
+    assert!(cluster.nodes[0].cli(&["digest"]).1.contains("equal at log index"));
+    assert!(cluster.nodes[0].cli(&["remove", "nowhere:1"]).1.contains("0 members are at"));
+    cluster.nodes.truncate(1);
+    let (_, text) = cluster.nodes[0].cli(&["remove", &leader]);
+    assert!(text.contains("quorum") && !text.contains("tcp"), "{text}");
+}
