@@ -109,7 +109,13 @@ fn vote() -> node::Vote {
 
 fn info() -> node::NodeInfo {
     let address = |port: u16| format!("a.example:{port}");
-    node::NodeInfo { resp: address(6379), rpc: address(16379), http: address(6380), replica: true }
+    node::NodeInfo {
+        resp: address(6379),
+        rpc: address(16379),
+        http: address(6380),
+        replica: true,
+        reserved: false,
+    }
 }
 
 fn member() -> node::Member {
@@ -236,9 +242,11 @@ fn the_cluster() {
     check("node.JoinRequest-id", node::JoinRequest { id: 9, ..request.clone() });
     check("node.JoinRequest-level", node::JoinRequest { level: 2, ..request });
     let (members, refused) = (vec![member()], "no".to_owned());
-    let reply = node::JoinReply { cluster, id: 9, members, refused, retry: false, level: 0 };
+    let reply = node::JoinReply { cluster, id: 9, members, refused, ..Default::default() };
     check("node.JoinReply", reply.clone());
     check("node.JoinReply-retry", node::JoinReply { retry: true, ..reply.clone() });
+    check("node.JoinReply-reserved", node::JoinReply { reserved: true, ..reply.clone() });
+    check("node.NodeInfo-reserved", node::NodeInfo { reserved: true, ..self::info() });
     check("node.JoinReply-level", node::JoinReply { level: 2, ..reply });
     let request = node::AdminRequest { verb: "members".into(), body: text("{}") };
     check("node.AdminRequest", request);

@@ -18,13 +18,15 @@ pub struct Malformed(pub &'static str);
 
 impl From<Node> for wire::NodeInfo {
     fn from(node: Node) -> Self {
-        Self { resp: node.resp, rpc: node.rpc, http: node.http, replica: node.replica }
+        let Node { resp, rpc, http, replica, reserved } = node;
+        Self { resp, rpc, http, replica, reserved }
     }
 }
 
 impl From<wire::NodeInfo> for Node {
     fn from(info: wire::NodeInfo) -> Self {
-        Self { resp: info.resp, rpc: info.rpc, http: info.http, replica: info.replica }
+        let wire::NodeInfo { resp, rpc, http, replica, reserved } = info;
+        Self { resp, rpc, http, replica, reserved }
     }
 }
 
@@ -146,7 +148,13 @@ mod tests {
 
     fn node(name: &str) -> Node {
         let address = |port: u16| format!("{name}:{port}");
-        Node { resp: address(6379), rpc: address(16379), http: address(6380), replica: name == "c" }
+        Node {
+            resp: address(6379),
+            rpc: address(16379),
+            http: address(6380),
+            replica: name == "c",
+            reserved: name == "b",
+        }
     }
 
     fn log_id(index: u64) -> LogId {

@@ -67,6 +67,8 @@ pub struct Node {
     pub http: String,
     /// A learner for good: nothing makes it a voter but an explicit promotion.
     pub replica: bool,
+    /// A place that an operator keeps for a learner that is to come.
+    pub reserved: bool,
 }
 
 /// What an entry of the application carries; opaque here.

@@ -57,7 +57,7 @@ enum Verb {
     /// Say in one line how the cluster is; exits as `status` does
     Health,
     /// Announce a node that receives the log and does not vote. It comes with `serve --join`, and
-    /// takes the place that is kept for its address, under an id of its own
+    /// takes the place that is kept for its address, under an id of its own; it votes after `promote`
     AddLearner {
         /// HOST:PORT for Redis clients
         #[arg(value_name = "HOST:PORT")]

@@ -238,7 +238,7 @@ fn is_done(action: &Action, status: &Status) -> bool {
 
 fn node_of(member: NewMember) -> Node {
     let NewMember { resp, rpc, http } = member;
-    Node { resp, rpc, http, replica: false }
+    Node { resp, rpc, http, replica: false, reserved: true }
 }
 
 fn refusal(error: MembershipError) -> Refusal {

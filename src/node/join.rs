@@ -85,12 +85,14 @@ pub(super) struct Joiner<'a> {
     /// The cluster that gave this node an id, and the id. It is kept while asking, so that an
     /// answer that gets lost leaves no member behind that nobody is.
     given: Option<(ClusterId, NodeId)>,
+    /// Neither a replica, nor announced as a learner.
+    wants_vote: bool,
 }
 
 impl<'a> Joiner<'a> {
     /// `login` is user and password, for members that ask for one.
     pub fn new(peers: &'a Peers, node: Node, login: Option<[String; 2]>) -> Self {
-        Self { peers, node, login, given: None }
+        Self { wants_vote: !node.replica, peers, node, login, given: None }
     }
 
     /// Asks the clusters behind `addresses` in turn, until one lets it in, one refuses for good,
@@ -130,13 +132,13 @@ impl<'a> Joiner<'a> {
         }
         let (cluster, id) = self.ask(leader).await?;
         let mut identity = Identity::new(cluster, id, members.cluster_name);
-        identity.joining = !self.node.replica;
+        identity.joining = self.wants_vote;
         identity.replica = self.node.replica;
         Ok(identity)
     }
 
     /// Asks for an id, or to be added under the one that was given.
-    async fn ask(&self, leader: &Member) -> Result<(ClusterId, NodeId), JoinError> {
+    async fn ask(&mut self, leader: &Member) -> Result<(ClusterId, NodeId), JoinError> {
         let at_leader = |why: &str| format!("the leader at {}: {why}", leader.rpc);
         let channel = self.peers.channel_for(&leader.rpc, Purpose::Service);
         let channel = channel.map_err(|error| at_leader(&error.to_string()))?;
@@ -154,11 +156,12 @@ impl<'a> Joiner<'a> {
         }
         let cluster: [u8; 16] =
             reply.cluster.as_ref().try_into().map_err(|_| at_leader("no cluster id"))?;
+        self.wants_vote &= !reply.reserved;
         Ok((ClusterId(cluster), reply.id))
     }
 
     fn request(&self) -> JoinRequest {
-        let Node { resp, rpc, http, replica } = self.node.clone();
+        let Node { resp, rpc, http, replica, .. } = self.node.clone();
         let info = NodeInfo { resp, rpc, http, ..NodeInfo::default() };
         let (cluster, id) = match &self.given {
             Some((cluster, id)) => (Bytes::copy_from_slice(&cluster.0), *id),

@@ -161,7 +161,7 @@ impl Parts {
 
     fn own_node(&self, replica: bool) -> Node {
         let names = self.live.config().advertised();
-        Node { resp: names.resp, rpc: names.rpc, http: names.http, replica }
+        Node { resp: names.resp, rpc: names.rpc, http: names.http, replica, reserved: false }
     }
 
     async fn open(&self, mut life: Life) -> Result<Replica, String> {

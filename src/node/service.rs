@@ -67,9 +67,10 @@ impl Cluster for ClusterService {
         }
         let info = info.ok_or_else(|| Status::invalid_argument("no addresses"))?;
         let NodeInfo { resp, rpc, http, .. } = info;
-        let node = Node { resp, rpc, http, replica: is_replica };
+        let node = Node { resp, rpc, http, replica: is_replica, reserved: false };
+        let reserved = known_at(&replica, &node).is_some_and(|(_, member)| member.reserved);
         let reply = match admit(&replica, id, node, level).await {
-            Ok(id) => JoinReply { cluster, id, ..JoinReply::default() },
+            Ok(id) => JoinReply { cluster, id, reserved, ..JoinReply::default() },
             Err(error) => refuse(&error.to_string(), passes(&error)),
         };
         Ok(Response::new(JoinReply { level: replica.level(), ..reply }))
@@ -172,7 +173,7 @@ async fn admit(
     let consensus = &replica.consensus;
     match id {
         0 => match known_at(replica, &node) {
-            Some(known) if Mutant::WipedNodeKeepsItsId.is_on() => Ok(known),
+            Some((known, _)) if Mutant::WipedNodeKeepsItsId.is_on() => Ok(known),
             _ => consensus.allocate_node_id().await,
         },
         id => {
@@ -198,9 +199,9 @@ fn refuse(reason: &str, retry: bool) -> JoinReply {
 }
 
 /// The member that is at the address of a node.
-fn known_at(replica: &Replica, node: &Node) -> Option<NodeId> {
+fn known_at(replica: &Replica, node: &Node) -> Option<(NodeId, Node)> {
     let members = replica.consensus.status().members;
-    members.into_iter().find(|(_, member)| member.rpc == node.rpc).map(|(id, _)| id)
+    members.into_iter().find(|(_, member)| member.rpc == node.rpc)
 }
 
 /// How long the leader may take over a change of membership.

@@ -34,7 +34,8 @@ fn member_ids(node: &Node) -> Vec<u64> {
 /// A request from a node that is not there.
 fn request(id: u64, cluster: &Bytes) -> JoinRequest {
     let address = |port: u16| format!("192.0.2.1:{port}");
-    let info = NodeInfo { resp: address(1), rpc: address(2), http: address(3), replica: false };
+    let info =
+        NodeInfo { resp: address(1), rpc: address(2), http: address(3), ..NodeInfo::default() };
     JoinRequest {
         info: Some(info),
         cluster: cluster.clone(),
@@ -223,7 +224,10 @@ fn a_node_comes_to_the_place_that_was_kept_for_its_address() {
     let (kept, join) = (cluster.id_at(&node.address()), cluster.nodes[0].address());
     let moved = node.move_to(cluster.dir().join("fresh"), &["--join", &join]);
     cluster.nodes.push(moved);
-    cluster.wait_for("its vote", |c| (c.voters(), c.members()) == (2, 2));
+    cluster.await_health();
+    std::thread::sleep(Duration::from_millis(1500));
+    assert_eq!((cluster.voters(), cluster.members()), (1, 2));
+    assert_eq!(cluster.nodes[0].cli(&["promote", &cluster.nodes[1].address()]).0, 0);
     assert_ne!(cluster.id(1), kept, "an id that somebody may have had was given again");
     assert_eq!(cluster.nodes[1].ask(&["GET", "k"]), Reply::bulk("v"));
 }
