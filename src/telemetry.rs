@@ -13,6 +13,7 @@ mod export;
 pub mod histogram;
 pub mod logging;
 pub mod rates;
+mod repeats;
 pub mod spikes;
 #[cfg(test)]
 mod tests;

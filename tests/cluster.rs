@@ -19,6 +19,8 @@ mod identity;
 mod join;
 #[path = "cluster/load.rs"]
 mod load;
+#[path = "cluster/logs.rs"]
+mod logs;
 #[path = "cluster/members.rs"]
 mod members;
 #[path = "cluster/migrate.rs"]

@@ -76,7 +76,7 @@ const EXACT: &str = "
     auto-aof-rewrite-min-size auto-aof-rewrite-percentage bgsave_cpulist bio_cpulist
     crash-log-enabled crash-memcheck-enabled dbfilename disable-thp
     dynamic-hz hll-sparse-max-bytes jemalloc-bg-thread lfu-decay-time lfu-log-factor
-    locale-collate logfile maxmemory-eviction-tenacity
+    locale-collate maxmemory-eviction-tenacity
     oom-score-adj oom-score-adj-values pidfile proc-title-template
     propagation-error-behavior rdb-del-sync-files rdb-save-incremental-fsync rdbchecksum
     rdbcompression sanitize-dump-payload server_cpulist set-proc-title shutdown-on-sigint

@@ -389,6 +389,8 @@ settings! {
     log: Log {
         /// error, warn, info, debug or trace. Values and passwords are not logged at any level.
         level: Level = "info" .redis("loglevel").flag("log-level", "LEVEL").live();
+        /// File that it is appended to; empty is standard error. SIGHUP opens it again, for rotation.
+        file: String = "" .redis("logfile").flag("log-file", "FILE");
         /// text, json, or auto: text on a terminal, JSON elsewhere.
         format: LogFormat = "auto" .flag("log-format", "FORMAT");
         /// Requests that took longer than this to execute are kept for SLOWLOG; -1 keeps none.

@@ -57,11 +57,10 @@ pub fn run(live: Live, original_is_gone: bool) -> Result<(), Failure> {
         .enable_all()
         .build()
         .map_err(|error| Failure::new(format!("cannot start threads: {error}")))?;
-    let logging = logging::start(&config.log)
-        .map_err(|error| Failure::new(format!("cannot start the log for people: {error}")))?;
-    provide_files(&live)?;
     runtime.block_on(async {
-        tokio::spawn(logging.follow(live.clone()));
+        logging::start(&live)
+            .map_err(|error| Failure::new(format!("cannot start the log for people: {error}")))?;
+        provide_files(&live)?;
         serve(live, original_is_gone).await
     })
 }

@@ -1,37 +1,60 @@
-//! The log for people, on standard error: text on a terminal, one JSON object a line elsewhere.
+//! The log for people, on standard error or in a file: text on a terminal, one JSON object a line elsewhere.
 
+use super::repeats::Repeats;
 use crate::config::Live;
 use crate::config::settings::Log;
 use crate::config::value::{Level, LogFormat};
-use std::io::IsTerminal;
-use tracing::Subscriber;
+use arc_swap::ArcSwap;
+use std::fs::File;
+use std::io::{self, IsTerminal};
+use std::os::fd::AsFd;
+use std::sync::Arc;
+use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::layer::SubscriberExt;
-use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::reload::{self, Handle};
-use tracing_subscriber::util::{SubscriberInitExt, TryInitError};
+use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, Registry, fmt};
 
-/// Changes the level while the node runs.
-pub struct Logging(Handle<EnvFilter, Registry>);
+type Output = Arc<ArcSwap<File>>;
 
-/// Starts logging for this process as configured.
-pub fn start(log: &Log) -> Result<Logging, TryInitError> {
+/// Starts logging for this process as configured, with tasks on the current runtime.
+///
+/// # Errors
+/// When the file cannot be opened.
+pub fn start(live: &Live) -> io::Result<()> {
+    let log = live.config().log.clone();
     let (filter, handle) = reload::Layer::new(filter(log.level));
-    let text = match log.format {
-        LogFormat::Auto => std::io::stderr().is_terminal(),
-        LogFormat::Text => true,
-        LogFormat::Json => false,
+    let (output, repeats) = (Output::new(ArcSwap::new(open(&log)?)), Repeats::default());
+    let (is_terminal, writer) = (output.load().is_terminal(), Arc::clone(&output));
+    // To tell of a line that a full disk does not take would panic, if standard error is on that disk.
+    let lines = fmt::layer().log_internal_errors(false).with_writer(move || writer.load_full());
+    let lines = match (log.format, is_terminal) {
+        (LogFormat::Text, _) | (LogFormat::Auto, true) => lines.with_ansi(is_terminal).boxed(),
+        _ => lines.json().flatten_event(true).boxed(),
     };
-    tracing_subscriber::registry().with(filter).with(lines(text)).try_init()?;
-    Ok(Logging(handle))
+    let subscriber = tracing_subscriber::registry().with(filter).with(repeats.clone()).with(lines);
+    subscriber.try_init().map_err(io::Error::other)?;
+    tokio::spawn(repeats.report());
+    tokio::spawn(follow_level(handle, live.clone()));
+    tokio::spawn(reopen(output, log, signal(SignalKind::hangup())?));
+    Ok(())
 }
 
-fn lines<S: Subscriber + for<'a> LookupSpan<'a>>(text: bool) -> Box<dyn Layer<S> + Send + Sync> {
-    let lines = fmt::layer().with_writer(std::io::stderr);
-    match text {
-        true => lines.with_ansi(std::io::stderr().is_terminal()).boxed(),
-        false => lines.json().flatten_event(true).boxed(),
+fn open(log: &Log) -> io::Result<Arc<File>> {
+    let file = match log.file.as_str() {
+        "" => io::stderr().as_fd().try_clone_to_owned().map(File::from),
+        path => File::options().create(true).append(true).open(path),
+    };
+    file.map(Arc::new).map_err(|error| io::Error::other(format!("{}: {error}", log.file)))
+}
+
+async fn reopen(output: Output, log: Log, mut hangups: Signal) {
+    while hangups.recv().await.is_some() {
+        match open(&log).map(|file| output.store(file)) {
+            Ok(()) => tracing::info!("SIGHUP: this log was opened again"),
+            Err(error) => tracing::warn!(%error, "SIGHUP: this log goes on in the old file"),
+        }
     }
 }
 
@@ -48,21 +71,19 @@ fn filter(level: Level) -> EnvFilter {
         if level == Level::Trace { LevelFilter::DEBUG } else { ours.min(LevelFilter::WARN) };
     let directives =
         ["talus", "raft", "storage", "resp", "proto"].map(|name| format!("{name}={ours}"));
-    // RocksDB calls its banner a warning; its faults reach us as errors of its calls.
-    EnvFilter::new(format!("{libraries},rocksdb=error,{}", directives.join(",")))
+    // These call it an error when a member is away or a compaction is put off. Faults reach us as errors of calls.
+    let noisy = if ours >= LevelFilter::DEBUG { libraries } else { LevelFilter::OFF };
+    EnvFilter::new(format!("{libraries},openraft={noisy},rocksdb={noisy},{}", directives.join(",")))
 }
 
-impl Logging {
-    /// Follows the configuration until the node stops.
-    pub async fn follow(self, live: Live) {
-        let mut changes = live.changes();
-        let mut level = live.config().log.level;
-        while changes.changed().await.is_ok() {
-            let wanted = live.config().log.level;
-            if wanted != level && self.0.reload(filter(wanted)).is_ok() {
-                level = wanted;
-                tracing::info!(level = ?wanted, "log level changed");
-            }
+async fn follow_level(handle: Handle<EnvFilter, Registry>, live: Live) {
+    let mut changes = live.changes();
+    let mut level = live.config().log.level;
+    while changes.changed().await.is_ok() {
+        let wanted = live.config().log.level;
+        if wanted != level && handle.reload(filter(wanted)).is_ok() {
+            level = wanted;
+            tracing::info!(level = ?wanted, "log level changed");
         }
     }
 }

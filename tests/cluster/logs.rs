@@ -1,0 +1,35 @@
+//! The log for people.
+
+use std::time::Duration;
+
+use rustix::process::{Signal, kill_process};
+
+use crate::processes::Cluster;
+
+#[test]
+fn a_dead_leader_takes_a_few_lines() {
+    let mut cluster = Cluster::start(3);
+    let mut dead = cluster.nodes.remove(cluster.await_leader());
+    dead.kill();
+    let leader = &cluster.nodes[cluster.await_leader()];
+    let says = |text: String| cluster.wait_for(&text, |_| leader.log().contains(&text));
+    says(format!("at {} leads", leader.address()));
+    says(format!("at {} does not answer; if", dead.address()));
+    std::thread::sleep(Duration::from_secs(2));
+    assert!(leader.log().lines().count() < 12, "{}", leader.log());
+    dead.restart();
+    says("over: node".into());
+}
+
+#[test]
+fn sighup_opens_the_file_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("talus.log");
+    let cluster = Cluster::start_with(1, &["--log-file", file.to_str().unwrap()]);
+    let has = |text| std::fs::read_to_string(&file).is_ok_and(|log| log.contains(text));
+    cluster.wait_for("a line", |_| has("leads"));
+    std::fs::remove_file(&file).unwrap();
+    kill_process(cluster.nodes[0].pid(), Signal::HUP).unwrap();
+    cluster.wait_for("a new file", |_| has("SIGHUP"));
+    assert!(!cluster.nodes[0].ask(&["SET", "k", "v"]).is_error());
+}
