@@ -3,6 +3,7 @@
 //! ```text
 //! DATA/               locked by the running process
 //! DATA/CURRENT        names the life in use
+//! DATA/RESERVE        room for when the disk is full
 //! DATA/life-N/        one membership in one cluster: IDENTITY, PEERS, log/, shard-0/
 //! ```
 //! A node that joins another cluster (REPLICAOF) or leaves one with its data begins a new life in
@@ -26,6 +27,9 @@ use serde::{Deserialize, Serialize};
 
 /// Version of the layout of the data directory, and of IDENTITY.
 const FORMAT: u8 = 3;
+
+/// The name of the file that holds room back.
+pub const RESERVE: &str = "RESERVE";
 
 /// Who a node is.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -202,7 +206,7 @@ fn refuse_foreign(path: &Path) -> Result<(), DataError> {
     for entry in std::fs::read_dir(path).map_err(io)? {
         let name = entry.map_err(io)?.file_name();
         let name = name.to_string_lossy();
-        let ours = ["CURRENT", "CURRENT.new", "lost+found"].contains(&&*name);
+        let ours = ["CURRENT", "CURRENT.new", RESERVE, "lost+found"].contains(&&*name);
         if !ours && !name.starts_with("life-") {
             return Err(match path.join("CURRENT").exists() {
                 true => DataError::Stray(path.join(&*name)),

@@ -8,6 +8,8 @@
 mod count;
 #[path = "power/disk.rs"]
 mod disk;
+#[path = "power/full.rs"]
+mod full;
 #[path = "cluster/load.rs"]
 mod load;
 mod missing;
@@ -21,7 +23,6 @@ use count::{Count, Counting};
 use disk::Disk;
 use load::{Load, Tally, assert_found};
 use processes::{Cluster, Node};
-use resp::Reply;
 
 const DISK_MEGABYTES: u64 = 512;
 
@@ -50,11 +51,15 @@ struct Machines {
 impl Machines {
     /// So many voters, or none on a machine that lacks something.
     fn start(voters: usize) -> Option<Self> {
+        Self::with(voters, DISK_MEGABYTES, SETTINGS)
+    }
+
+    fn with(voters: usize, megabytes: u64, settings: &[&str]) -> Option<Self> {
         let dir = dir_for_disks()?;
-        let disk = |number| Disk::new(dir.path(), &format!("disk-{number}"), DISK_MEGABYTES);
+        let disk = |number| Disk::new(dir.path(), &format!("disk-{number}"), megabytes);
         let disks: Vec<Disk> = (0..voters).map(disk).collect();
         let places: Vec<PathBuf> = disks.iter().map(|disk| disk.path().to_owned()).collect();
-        let cluster = Cluster::start_in(&places, SETTINGS);
+        let cluster = Cluster::start_in(&places, settings);
         Some(Self { cluster, disks, acknowledged: Vec::new(), counts: Vec::new(), _dir: dir })
     }
 
@@ -159,70 +164,6 @@ fn a_whole_cluster_that_loses_power_keeps_what_it_acknowledged() {
     for round in ["a", "b", "c"] {
         machines.lose_power(round, &[0, 1, 2], &[]);
     }
-}
-
-/// Writes until a write fails. Returns the keys that were acknowledged.
-fn fill(node: &Node) -> Vec<String> {
-    let mut client = node.client().unwrap();
-    let mut value = vec![0; 64 << 10];
-    rand::fill(&mut value);
-    let write = |number: u32| {
-        let key = format!("full:{number}");
-        let reply = client.request(&[b"SET", key.as_bytes(), &value]);
-        matches!(reply, Ok(Reply::Simple(_))).then_some(key)
-    };
-    (0..).map_while(write).collect()
-}
-
-/// On a full disk a node either serves or ends and says so, after so many bytes of its log.
-fn assert_clear(node: &mut Node, said: usize) {
-    let begun = Instant::now();
-    while !(node.has_ended() && says_so(node, said)) {
-        let serves = node.client().and_then(|mut client| client.request(&["PING"])).is_ok();
-        if serves && begun.elapsed() > Duration::from_secs(1) {
-            return;
-        }
-        assert!(begun.elapsed() < Duration::from_secs(20), "neither serves nor ends");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
-
-fn fill_and_make_room(settings: &[&str]) {
-    let Some(dir) = dir_for_disks() else { return };
-    let disk = Disk::new(dir.path(), "disk", 112);
-    // Beside the node's own files there may be no others but here. Later the room is for segments
-    // made ahead, and for all that was written, once more: it is not in RocksDB yet.
-    let filler = disk.path().join("lost+found/filler");
-    std::fs::write(&filler, vec![1; 56 << 20]).unwrap();
-    let mut cluster = Cluster::start_in(&[disk.path().to_owned()], settings);
-    let node = &mut cluster.nodes[0];
-    let acknowledged = fill(node);
-    println!("{} writes acknowledged", acknowledged.len());
-    assert!(acknowledged.len() > 100, "hardly anything was written");
-    assert_clear(node, 0);
-    for _ in 0..2 {
-        node.kill();
-        let said = node.log().len();
-        node.spawn();
-        assert_clear(node, said);
-    }
-    node.kill();
-    std::fs::remove_file(filler).unwrap();
-    node.restart();
-    cluster.await_leader();
-    let node = &cluster.nodes[0];
-    assert_eq!(node.ask(&["SET", "room", "again"]), Reply::OK);
-    assert_found(&node.address(), &[Tally { acknowledged, ..Tally::default() }]);
-}
-
-#[test]
-fn a_disk_filled_by_the_log_costs_nothing_acknowledged() {
-    fill_and_make_room(&["--set=raft.log_segment_bytes=4mb"]);
-}
-
-#[test]
-fn a_disk_filled_by_snapshots_costs_nothing_acknowledged() {
-    fill_and_make_room(SETTINGS);
 }
 
 #[test]

@@ -84,6 +84,7 @@ fn the_log() {
     check("log.Entry-rows", log::Entry { row_steps: 100, ..Default::default() });
     let restricted = log::Entry { lacks_replicas: true, is_full: true, ..Default::default() };
     check("log.Entry-restrictions", restricted);
+    check("log.Entry-room", log::Entry { lacks_room: true, ..Default::default() });
     check("log.Item-user", log::Item { user: 7, ..Default::default() });
     check("log.Item-author", log::Item { author: 7, ..Default::default() });
     check("log.Item-waiter", log::Item { waiter: 7, ..Default::default() });

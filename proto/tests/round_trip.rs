@@ -45,9 +45,9 @@ prop_compose! {
         seed in any::<u64>(),
         batches in vec(batch(), 0..4),
         steps_max in any::<u64>(), row_steps in any::<u64>(),
-        lacks_replicas in any::<bool>(), is_full in any::<bool>(),
+        lacks_replicas in any::<bool>(), is_full in any::<bool>(), lacks_room in any::<bool>(),
     ) -> log::Entry {
-        log::Entry { level, now_ms, seed, batches, steps_max, row_steps, lacks_replicas, is_full }
+        log::Entry { level, now_ms, seed, batches, steps_max, row_steps, lacks_replicas, is_full, lacks_room }
     }
 }
 

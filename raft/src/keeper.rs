@@ -14,6 +14,7 @@ use crate::beside::blocking;
 use crate::consensus::{Consensus, Inner};
 use crate::machine::StateMachine;
 use crate::observe::{Growth, LocalReads, sole_voter};
+use crate::probe::Room;
 use crate::snapshot::Snapshots;
 use crate::types::{LogId, NodeId, Types};
 use crate::worker::OnFault;
@@ -103,14 +104,22 @@ async fn log_addresses<S: StateMachine>(inner: Weak<Inner<S>>) {
     }
 }
 
-/// Has a snapshot taken when the last one holds little but garbage, also of the same state.
+/// Has a snapshot taken when the last one holds little but garbage, or any while room is short; also of the same state.
 async fn renew<S: StateMachine>(inner: Weak<Inner<S>>, snapshots: Arc<Snapshots>) {
+    let mut looked = Instant::now();
     loop {
-        sleep(RENEWAL).await;
+        sleep(PERIOD).await;
         let Some(inner) = inner.upgrade() else { return };
+        let is_short = inner.sender().probes.room() != Room::Enough;
+        if !is_short && looked.elapsed() < RENEWAL {
+            continue;
+        }
+        looked = Instant::now();
         let snapshots = Arc::clone(&snapshots);
+        let is_due =
+            move || if is_short { snapshots.holds_garbage() } else { snapshots.is_stale() };
         // What cannot be told now is asked again.
-        if blocking(move || snapshots.is_stale()).await.unwrap_or(false) {
+        if blocking(is_due).await.unwrap_or(false) {
             let _ = inner.raft().trigger().snapshot().await;
         }
     }

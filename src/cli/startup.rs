@@ -1,7 +1,7 @@
 //! What a node says when it is ready: a block on a terminal, one JSON line elsewhere.
 
 use super::table::size;
-use crate::config::Memory;
+use crate::config::{Disk, Memory};
 use serde::Serialize;
 use std::io::{IsTerminal, Write};
 use std::net::SocketAddr;
@@ -135,11 +135,7 @@ impl Started {
     }
 
     fn free(&self) -> String {
-        let free =
-            rustix::fs::statvfs(&self.data_dir).map(|fs| fs.f_bavail.saturating_mul(fs.f_frsize));
-        free.map_or_else(
-            |_| String::new(),
-            |bytes| format!(" (synced writes, {} free)", size(bytes)),
-        )
+        let text = |disk: Disk| format!(" (synced writes, {} free)", size(disk.free_bytes));
+        Disk::of(&self.data_dir).map(text).unwrap_or_default()
     }
 }

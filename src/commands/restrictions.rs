@@ -37,9 +37,17 @@ pub(super) fn admit(restrictions: Restrictions, command: &Command) -> Result<(),
 pub(super) fn admit_write(restrictions: Restrictions, may_grow: bool) -> Result<(), ReplyError> {
     if restrictions.is_full && may_grow {
         Err(ReplyError::OutOfMemory)
+    } else if restrictions.lacks_room && may_grow {
+        Err(disk_full())
     } else if restrictions.lacks_replicas {
         Err(refuse("NOREPLICAS Not enough good replicas to write."))
     } else {
         Ok(())
     }
+}
+
+/// The refusal of a write that may add to the data. Redis has the same code when it cannot write to its disk.
+pub fn disk_full() -> ReplyError {
+    let why = "the disk is full (storage.disk_free_min): only reads and deletions are allowed";
+    ReplyError::Misconfigured(why.into())
 }

@@ -178,7 +178,7 @@ impl Merge {
         memory: Option<Memory>,
     ) -> Result<Loaded, Vec<Problem>> {
         (self.loaded.file, self.loaded.memory) = (file, memory);
-        self.loaded.fit_memory();
+        self.loaded.fit_machine();
         self.problems.extend(check(&self.loaded.config));
         if self.problems.is_empty() { Ok(self.loaded) } else { Err(self.problems) }
     }

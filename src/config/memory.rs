@@ -6,10 +6,10 @@
 
 use std::path::Path;
 
-use super::groups;
 use super::live::Live;
 use super::load::{Loaded, Origin};
 use super::settings::{SETTINGS, Setting};
+use super::{Disk, groups};
 
 /// What data takes by default where nothing says how much memory there is.
 const FALLBACK_BYTES: u64 = 256 << 20;
@@ -63,25 +63,28 @@ impl Live {
 }
 
 impl Loaded {
-    /// Lowers what nobody has set and is more than its share of memory.
-    pub(super) fn fit_memory(&mut self) {
+    /// Lowers what nobody has set and is more than its share of the machine, if that is known.
+    pub(super) fn fit_machine(&mut self) {
         let Some(memory) = &self.memory else { return };
-        for (row, origin) in SETTINGS.iter().zip(&mut self.origins) {
-            let Some(limit) = row.share_of(memory.bytes) else { continue };
-            let is_more = row.value(&self.config).number().is_some_and(|bytes| bytes > limit);
-            if is_more && *origin == Origin::Default {
-                row.assign(&mut self.config, &limit.to_string()).expect("it is within bounds");
-                *origin = Origin::Machine("memory");
-            }
+        self.fit("memory", memory.bytes, |row| row.memory_share);
+        // The directory need not exist yet.
+        let dir = Path::new(".").join(&self.config.node.data_dir);
+        if let Some(disk) = dir.ancestors().find_map(Disk::of) {
+            self.fit("disk", disk.bytes, |row| row.disk_share);
         }
     }
-}
 
-impl Setting {
-    /// The most that its default may be with so much memory: whole megabytes, within its bounds.
-    fn share_of(&self, memory: u64) -> Option<u64> {
-        let share = (memory / self.memory_share?) >> 20 << 20;
-        Some(share.max(self.bounds.map_or(0, |(min, _)| min)))
+    /// Shares are whole megabytes, within the bounds of their rows.
+    fn fit(&mut self, what: &'static str, bytes: u64, parts: fn(&Setting) -> Option<u64>) {
+        for (row, origin) in SETTINGS.iter().zip(&mut self.origins) {
+            let Some(parts) = parts(row) else { continue };
+            let limit = ((bytes / parts) >> 20 << 20).max(row.bounds.map_or(0, |(min, _)| min));
+            let is_more = row.value(&self.config).number().is_some_and(|bytes| bytes > limit);
+            if is_more && matches!(origin, Origin::Default | Origin::Machine(_)) {
+                row.assign(&mut self.config, &limit.to_string()).expect("it is within bounds");
+                *origin = Origin::Machine(what);
+            }
+        }
     }
 }
 

@@ -12,6 +12,7 @@
 pub mod address;
 pub mod check;
 mod clients;
+mod disk;
 mod events;
 pub mod files;
 mod groups;
@@ -31,6 +32,7 @@ mod tests;
 pub mod value;
 
 pub use address::{Advertised, Binding};
+pub use disk::Disk;
 pub use events::EventClasses;
 pub use live::{Live, SetError, matching};
 pub use load::{Loaded, Origin, Sources};

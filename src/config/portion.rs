@@ -40,6 +40,10 @@ impl Value for Portion {
         Ok(())
     }
 
+    fn number(&self) -> Option<u64> {
+        if let Self::Fixed(bytes) = self { Some(bytes.0) } else { None }
+    }
+
     fn text(&self) -> String {
         match self {
             Self::Fixed(bytes) => bytes.redis(),

@@ -46,7 +46,8 @@ fn facts(row: &Setting) -> String {
     let change = if row.is_live { "CONFIG SET" } else { "CONFIG GET" };
     let name = Some(format!("{change} {}", row.config_name()));
     let share = row.memory_share.map(|parts| format!("by default at most 1/{parts} of memory"));
-    let facts: Vec<String> = [flag, name, share].into_iter().flatten().collect();
+    let disk = row.disk_share.map(|parts| format!("by default at most 1/{parts} of the disk"));
+    let facts: Vec<String> = [flag, name, share, disk].into_iter().flatten().collect();
     format!("({})", facts.join(" · "))
 }
 

@@ -31,6 +31,8 @@ pub struct Setting {
     pub bounds: Option<(u64, u64)>,
     /// Its default is at most one part of so many of this process's memory.
     pub memory_share: Option<u64>,
+    /// The same of the disk that holds the data.
+    pub disk_share: Option<u64>,
     /// Whether it may change while the node runs.
     pub is_live: bool,
     /// Whether its value is never shown.
@@ -66,6 +68,11 @@ impl Setting {
 
     const fn share(mut self, parts: u64) -> Self {
         self.memory_share = Some(parts);
+        self
+    }
+
+    const fn of_disk(mut self, parts: u64) -> Self {
+        self.disk_share = Some(parts);
         self
     }
 
@@ -166,6 +173,7 @@ macro_rules! settings {
             flag: None,
             bounds: None,
             memory_share: None,
+            disk_share: None,
             is_live: false,
             is_secret: false,
             get: |config| &config.$section.$key,
@@ -299,11 +307,11 @@ settings! {
         reads_max: u32 = "65536" .within(1, 16_777_216);
         /// Size of one file of the log. Files are zeroed ahead, so that an fsync does not wait for
         /// the file system's own journal, and used again. A start reads them one by one into memory.
-        log_segment_bytes: Bytes = "64mb" .within(MB, 4 * GB).share(8);
+        log_segment_bytes: Bytes = "64mb" .within(MB, 4 * GB).share(8).of_disk(128);
         /// The newest entries stay readable in memory up to this size.
         log_cache_bytes: Bytes = "64mb" .within(64 * KB, 64 * GB).share(16);
         /// A snapshot is taken when the log has grown by this much …
-        snapshot_log_bytes: Bytes = "512mb" .within(MB, 1024 * GB).share(2);
+        snapshot_log_bytes: Bytes = "512mb" .within(MB, 1024 * GB).share(2).of_disk(16);
         /// … and, if it has grown at all, this often.
         snapshot_interval_s: Seconds = "3600" .within(1, 31_536_000);
         /// More snapshots: pairs of seconds and changes of keys, both since the last save. Writes are
@@ -312,7 +320,7 @@ settings! {
         /// Log kept behind a snapshot for members that were away. For one that is slow, or is being
         /// sent a snapshot, up to four times as much is kept; beyond that it needs a newer snapshot.
         /// The place of each entry is in memory: of small entries that is up to a fifth of the log.
-        log_keep_bytes: Bytes = "256mb" .redis("repl-backlog-size").within(MB, 1024 * GB).share(4).live();
+        log_keep_bytes: Bytes = "256mb" .redis("repl-backlog-size").within(MB, 1024 * GB).share(4).of_disk(32).live();
         /// A snapshot is sent no faster than this per second; 0 is no limit.
         snapshot_bytes_per_s: Bytes = "0";
         /// How far a learner may be behind, in log entries, when it becomes a voter.
@@ -348,6 +356,13 @@ settings! {
         /// that may add to it are answered with `-OOM`. With an `eviction_policy`, keys are deleted
         /// for good instead, and `-OOM` comes at twice the size. Set it alike on all nodes.
         data_bytes_max: Bytes = "0" .redis("maxmemory").live();
+        /// A disk is full when less is free, in bytes or as a percentage of it, beyond what flushes and
+        /// compactions need. Unless a majority of the voters has room, writes that may add to the data
+        /// are answered with `-MISCONF`; deletions and reads go on.
+        disk_free_min: Portion = "512mb" .of_disk(10).live();
+        /// Size of a file that is given up when others have filled the disk, so that the node can still
+        /// start and delete; 0 is none.
+        disk_reserve_bytes: Bytes = "256mb" .of_disk(8);
         /// For caches: while all databases together have more keys than this, the leader deletes
         /// some for good, by `eviction_policy`. 0 is never. Set both alike on all nodes.
         evict_above_keys: u64 = "0" .live();

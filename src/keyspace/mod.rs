@@ -264,8 +264,8 @@ impl Keyspace {
         let decoded = Entry::decode(command.clone()).map_err(io::Error::other)?;
         level::rise(txn, decoded.level)?;
         txn.set_entry(entry.index, broken::log_time(&decoded), decoded.seed);
-        let Entry { lacks_replicas, is_full, .. } = decoded;
-        txn.restrictions = Restrictions { lacks_replicas, is_full };
+        let Entry { lacks_replicas, is_full, lacks_room, .. } = decoded;
+        txn.restrictions = Restrictions { lacks_replicas, is_full, lacks_room };
         if broken::skips(entry.index) {
             return Ok((decoded.batches.iter().map(broken::skipped).collect(), 0.0));
         }

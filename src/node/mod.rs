@@ -8,6 +8,7 @@
 
 mod backend;
 mod control;
+mod disk;
 mod events;
 mod evict;
 mod join;
@@ -93,6 +94,7 @@ async fn serve(live: Live, original_is_gone: bool) -> Result<(), Failure> {
     // Ports before files: a taken port must not leave a trace.
     let sockets = Sockets::bind(&config)?;
     let data = DataDir::open(config.node.data_dir.as_ref()).map_err(data_failure)?;
+    disk::release_reserve_if_needed(&config);
     let telemetry = Arc::new(Metrics::new(crate::commands::names()));
     let (control, requests) = Control::channel();
     let parts = Parts::start(live.clone(), Arc::clone(&telemetry), data, sockets.rpc)?;
@@ -101,6 +103,7 @@ async fn serve(live: Live, original_is_gone: bool) -> Result<(), Failure> {
     let server = Server::new(live.clone(), telemetry, replica, observers, threads, control.clone());
     let server = Arc::new(server);
     server.telemetry.add_source(samples::source(&server));
+    disk::start(&server);
     parts.serve_nodes(&server);
     tokio::spawn(server::publish_events(Arc::clone(&server)));
     tokio::spawn(server::watch_waiters(Arc::clone(&server)));

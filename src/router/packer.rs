@@ -309,6 +309,7 @@ impl State {
             row_steps: self.row_steps,
             lacks_replicas: self.restrictions.lacks_replicas,
             is_full: self.restrictions.is_full,
+            lacks_room: self.restrictions.lacks_room,
             ..Entry::default()
         };
         let mut entry = BytesMut::with_capacity(self.waiting_bytes.min(bytes_max) + 64);

@@ -73,7 +73,7 @@ pub use pause::Pause;
 pub use pubsub::PubSub;
 pub use pushes::Pushes;
 pub use replica::{Digests, Replica};
-pub use restrictions::watch_restrictions;
+pub use restrictions::{update as update_restrictions, watch_restrictions};
 pub use sweep::sweep_regularly;
 pub use tracking::invalidate_while_cut_off;
 pub use waiters::watch_waiters;
@@ -126,6 +126,8 @@ pub struct Server {
     pub sweeps: AtomicBool,
     /// Held while restrictions are updated, lest a verdict by older settings come last.
     restricting: Mutex<()>,
+    /// Whether disks keep the data from growing.
+    lacks_room: AtomicBool,
 }
 
 impl Server {
@@ -166,6 +168,7 @@ impl Server {
             rewrites: Saves::default(),
             sweeps: AtomicBool::new(true),
             restricting: Mutex::default(),
+            lacks_room: AtomicBool::default(),
         }
     }
 

@@ -1,14 +1,16 @@
-//! Finds out whether replicas are lacking or the data is too large, for the entries that this node proposes.
+//! Finds out whether replicas or room on disks are lacking or the data is too large, for the entries that this node proposes.
 //!
 //! Only the leader knows who answers, and each node's files have another size. So the leader's verdict travels in
 //! the entry, and [`crate::commands::restrictions`] acts on it.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use storage::Restrictions;
 
 use super::{Replica, Server};
+use crate::commands::Command;
 use crate::config::Config;
 use crate::config::value::EvictionPolicy;
 
@@ -26,10 +28,13 @@ pub async fn watch_restrictions(server: Arc<Server>) {
 }
 
 /// Comes to a verdict by the settings as they are now.
-pub(super) fn update(server: &Server) {
+pub fn update(server: &Server) {
     let _turn = server.restricting.lock();
     let (replica, config) = (server.replica.load(), server.config.now());
+    let lacks_room = replica.consensus.lacks_room();
+    server.lacks_room.store(lacks_room, Ordering::Relaxed);
     replica.router.packer().restrict(Restrictions {
+        lacks_room,
         lacks_replicas: lacks_replicas(&replica, &config),
         is_full: is_full(&replica, &config),
     });
@@ -50,4 +55,14 @@ fn is_full(replica: &Replica, config: &Config) -> bool {
     let max =
         config.storage.data_bytes_max.0.saturating_mul(if evicts { OVERSHOOT_MAX } else { 1 });
     max > 0 && replica.current.load().stats().data_bytes() > max
+}
+
+impl Server {
+    /// Whether a write is refused for want of room before it takes any in the log. In scripts and transactions that
+    /// happens when they are applied.
+    pub(super) fn has_no_room_for(&self, command: &Command) -> bool {
+        self.lacks_room.load(Ordering::Relaxed)
+            && command.is_denied_on_oom()
+            && !command.is_script()
+    }
 }

@@ -64,6 +64,8 @@ pub struct Restrictions {
     pub lacks_replicas: bool,
     /// The data is larger than it may be.
     pub is_full: bool,
+    /// Too few members have room on their disks.
+    pub lacks_room: bool,
 }
 
 /// What a transaction changes besides rows.

@@ -60,6 +60,10 @@ impl Probes {
         Self { addresses: Addresses::new(own), clock, room, samples: Mutex::default() }
     }
 
+    pub fn room(&self) -> Room {
+        self.room.lock().0
+    }
+
     pub fn has_heard(&self, id: NodeId) -> bool {
         self.samples.lock().contains_key(&id)
     }

@@ -37,7 +37,7 @@ impl<S: StateMachine> Consensus<S> {
 
     /// What was told last.
     pub fn room(&self) -> Room {
-        self.probes().room.lock().0
+        self.probes().room()
     }
 
     /// Whether disks keep the data from growing: fewer than a majority of the voters have enough room, or this node

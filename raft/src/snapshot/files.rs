@@ -59,13 +59,16 @@ fn inode(path: &Path) -> Option<u64> {
     fs::metadata(path).ok().map(|metadata| metadata.ino())
 }
 
-/// Bytes of the files that nobody else has any more, and of all.
+/// Of the files that can be shared: the bytes of those that nobody else has any more, and of all.
 pub(super) fn held_alone(data: &Path) -> io::Result<(u64, u64)> {
     let (mut alone, mut all) = (0, 0);
     for entry in fs::read_dir(data)? {
-        let metadata = entry?.metadata()?;
-        alone += if metadata.nlink() == 1 { metadata.len() } else { 0 };
-        all += metadata.len();
+        let entry = entry?;
+        if immutable(&entry.file_name().to_string_lossy()) {
+            let metadata = entry.metadata()?;
+            alone += if metadata.nlink() == 1 { metadata.len() } else { 0 };
+            all += metadata.len();
+        }
     }
     Ok((alone, all))
 }

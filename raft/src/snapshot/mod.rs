@@ -146,6 +146,11 @@ impl Snapshots {
         Ok(alone >= STALE_BYTES_MIN && alone >= all / 2)
     }
 
+    /// Whether it keeps anything that the state machine has given up.
+    pub fn holds_garbage(&self) -> io::Result<bool> {
+        self.current().map_or(Ok(false), |it| Ok(files::held_alone(&it.data())?.0 > 0))
+    }
+
     pub fn incoming(&self) -> &Incoming {
         &self.incoming
     }

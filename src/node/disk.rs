@@ -1,0 +1,116 @@
+//! Keeps the disk from running out, which would stop the node.
+//!
+//! Consensus is told how much room there is, and tells the other members; from that follows whether the data may grow
+//! ([`raft::Consensus::lacks_room`]). While room is short, what was deleted is compacted away at once, and a leader
+//! hands over. Against others who fill the disk there is a reserve.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use raft::Room;
+use rustix::fs::{FallocateFlags, fallocate};
+use storage::Stats;
+use tokio::time::sleep;
+
+use crate::config::value::Bytes;
+use crate::config::{Config, Disk};
+use crate::identity::RESERVE;
+use crate::server::Server;
+
+/// Between two looks at the disk.
+const PERIOD: Duration = Duration::from_millis(50);
+/// Between two attempts to make room.
+const PAUSE: Duration = Duration::from_secs(1);
+/// A compaction writes its output before it frees its input: all the data, but hardly more than this.
+const COMPACTION_BYTES_MAX: u64 = 1 << 30;
+
+/// Looks after the disk for as long as the node runs.
+pub(super) fn start(server: &Arc<Server>) {
+    measure(server);
+    tokio::spawn(make_room(Arc::clone(server)));
+    let server = Arc::clone(server);
+    tokio::spawn(async move {
+        loop {
+            sleep(PERIOD).await;
+            let server = Arc::clone(&server);
+            let _ = tokio::task::spawn_blocking(move || measure(&server)).await;
+        }
+    });
+}
+
+/// Gives the reserve up if less than half as much is free besides.
+pub(super) fn release_reserve_if_needed(config: &Config) {
+    let (dir, bytes) = (Path::new(&config.node.data_dir), config.storage.disk_reserve_bytes.0);
+    let is_needed = Disk::of(dir).is_some_and(|disk| disk.free_bytes <= bytes / 2);
+    if is_needed && fs::remove_file(dir.join(RESERVE)).is_ok() {
+        tracing::warn!(bytes, "the disk has run out; the reserve is in use");
+    }
+}
+
+fn measure(server: &Server) {
+    let (replica, config) = (server.replica.load(), server.config.config());
+    release_reserve_if_needed(&config);
+    let dir = Path::new(&config.node.data_dir);
+    let Some(disk) = Disk::of(dir) else { return };
+    let min = config.storage.disk_free_min.of(Bytes(disk.bytes)).0;
+    let (stats, before) = (replica.current.load().stats(), replica.consensus.room());
+    let (reserve, bytes) = (dir.join(RESERVE), config.storage.disk_reserve_bytes.0);
+    let held = reserve.metadata().map_or(0, |file| file.len());
+    // The data does not grow into the reserve, nor again before there is clearly room.
+    let margin = if before == Room::Enough { 0 } else { min / 4 };
+    let wanted = min.max(bytes * 3 / 4).saturating_add(margin + bytes.saturating_sub(held));
+    let room = room(disk.free_bytes, &stats, wanted, min.min(bytes) / 2);
+    replica.consensus.set_room(room, disk.free_bytes);
+    crate::server::update_restrictions(server);
+    if room == Room::Enough
+        && held != bytes
+        && let Err(error) = allocate(&reserve, bytes)
+    {
+        tracing::warn!(%error, "no reserve on this disk; set storage.disk_reserve_bytes to 0");
+    }
+}
+
+/// With so much free, of which `wanted` bytes should stay so, and `needed` must.
+fn room(free: u64, stats: &Stats, wanted: u64, needed: u64) -> Room {
+    let flushed = free.saturating_sub(stats.dirty_bytes + stats.memtable_bytes);
+    if flushed < needed {
+        Room::Exhausted
+    } else if flushed.saturating_sub(stats.data_bytes().min(COMPACTION_BYTES_MAX)) < wanted {
+        Room::Low
+    } else {
+        Room::Enough
+    }
+}
+
+fn allocate(path: &Path, bytes: u64) -> io::Result<()> {
+    let file = File::create(path)?;
+    if bytes > 0 {
+        fallocate(file, FallocateFlags::empty(), 0, bytes)?;
+    }
+    Ok(())
+}
+
+async fn make_room(server: Arc<Server>) {
+    let mut compacted_at = None;
+    loop {
+        sleep(PAUSE).await;
+        let replica = server.replica.load_full();
+        let (consensus, store) = (&replica.consensus, replica.current.load_full());
+        if consensus.room() == Room::Enough {
+            continue;
+        }
+        let changes = server.telemetry.counters.keyspace_changes.get();
+        if !store.stats().is_compacting && compacted_at.replace(changes) != Some(changes) {
+            store.compact_soon();
+        }
+        if consensus.status().is_leader()
+            && let Some(to) = consensus.voters_with(|room| room == Room::Enough).first()
+            && let Err(error) = consensus.transfer_leader(Some(*to)).await
+        {
+            tracing::warn!(%error, "this node leads on, although its disk is full");
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! A full disk is a state that passes. All settings are the defaults.
+
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use resp::Reply;
+use rustix::fs::{FallocateFlags, fallocate};
+
+use crate::Machines;
+use crate::disk::Disk;
+use crate::load::{Tally, assert_found};
+use crate::processes::Node;
+
+const MEGABYTES: u64 = 365;
+
+fn is_refusal(reply: &Reply) -> bool {
+    matches!(reply, Reply::Error(error) if error.to_string().starts_with("MISCONF the disk is full"))
+}
+
+/// Writes values that do not compress, up to so many or until a second brings nothing but refusals.
+fn write(node: &Node, name: &str, count: usize) -> Tally {
+    let (mut client, mut value) = (node.client().unwrap(), vec![0; 60_000]);
+    let (mut tally, mut written) = (Tally::default(), Instant::now());
+    for key in (0..count).map(|number| format!("{name}:{number}")) {
+        rand::fill(&mut value);
+        let reply = client.request(&[b"SET", key.as_bytes(), &value]).unwrap();
+        if reply == Reply::OK {
+            written = Instant::now();
+            tally.acknowledged.push(key);
+        } else if written.elapsed() < Duration::from_secs(1) {
+            assert!(is_refusal(&reply), "{reply:?}");
+            tally.refused.push(key);
+        } else {
+            break;
+        }
+    }
+    tally
+}
+
+/// Takes all that is left, as another program might.
+fn take_the_rest(disk: &Disk) -> PathBuf {
+    let path = disk.path().join("lost+found/filler");
+    let file = std::fs::File::create(&path).unwrap();
+    fallocate(file, FallocateFlags::empty(), 0, MEGABYTES << 20).unwrap_err();
+    path
+}
+
+fn await_room(machines: &Machines) {
+    let is_served = |node: &Node| node.ask(&["SET", "room", "again"]) == Reply::OK;
+    let took = machines.cluster.wait_for("room", |c| c.nodes.iter().all(is_served));
+    println!("room after {took:?}");
+}
+
+#[test]
+fn a_cluster_that_fills_its_disks_reads_and_deletes_and_then_writes_again() {
+    let Some(machines) = Machines::with(3, MEGABYTES, &[]) else { return };
+    let node = &machines.cluster.nodes[1];
+    let first = write(node, "first", usize::MAX);
+    println!("{} values fit", first.acknowledged.len());
+    assert!(first.acknowledged.len() > 1000);
+    assert_found(&node.address(), std::slice::from_ref(&first));
+    for keys in first.acknowledged[100..].chunks(100) {
+        let request = Vec::from_iter(["DEL"].into_iter().chain(keys.iter().map(String::as_str)));
+        assert_eq!(node.ask(&request), Reply::Integer(keys.len() as i64));
+    }
+    machines.cluster.wait_for("room", |_| write(node, "second", 700).refused.is_empty());
+    machines.cluster.await_health();
+    machines.cluster.assert_equal_digests();
+}
+
+#[test]
+fn a_node_starts_on_a_disk_without_a_free_byte() {
+    let Some(mut machines) = Machines::with(1, MEGABYTES, &[]) else { return };
+    let node = &mut machines.cluster.nodes[0];
+    let tally = write(node, "first", 1500);
+    node.kill();
+    take_the_rest(&machines.disks[0]);
+    node.restart();
+    assert_found(&node.address(), &[tally]);
+    assert!(is_refusal(&node.ask(&["SET", "k", "v"])));
+    assert!(is_refusal(&node.ask(&["EVAL", "return redis.pcall('SET', 'k', 'v')", "0"])));
+    assert_eq!(node.ask(&["FLUSHALL"]), Reply::OK);
+    await_room(&machines);
+}
+
+#[test]
+fn one_full_disk_stops_nobody_else() {
+    let Some(machines) = Machines::with(3, MEGABYTES, &[]) else { return };
+    let (cluster, nodes) = (&machines.cluster, machines.by_role());
+    let other = &cluster.nodes[nodes[1]];
+    let filler = take_the_rest(&machines.disks[nodes[0]]);
+    cluster.wait_for("it to hand over", |c| c.leader().is_some_and(|it| it != nodes[0]));
+    assert!(other.cli(&["status"]).1.contains("is full"));
+    assert_eq!(write(other, "meanwhile", 900).acknowledged.len(), 900);
+    std::fs::remove_file(filler).unwrap();
+    cluster
+        .wait_for("it to catch up", |c| c.nodes[nodes[0]].ask(&["DBSIZE"]) == Reply::Integer(900));
+    await_room(&machines);
+    cluster.assert_equal_digests();
+}
