@@ -90,7 +90,6 @@ struct State {
     waiting_bytes: usize,
     waiting_commands: usize,
     in_flight: usize,
-    last_now_ms: u64,
     row_steps: u64,
     restrictions: Restrictions,
     holds: Holds,
@@ -220,8 +219,8 @@ impl Packer {
                 return self.pump_after(early, state);
             }
             let stages = &self.inner.telemetry.write;
-            state.last_now_ms = state.last_now_ms.max(self.inner.clock.now_ms());
-            let (entry, mut waiters) = state.pack(&self.inner.limits, &stages.queue);
+            let now_ms = self.inner.clock.now_ms();
+            let (entry, mut waiters) = state.pack(now_ms, &self.inner.limits, &stages.queue);
             if Mutant::AckBeforeCommit.is_on() {
                 waiters = acknowledge_early(&entry, waiters, self.home());
             }
@@ -300,10 +299,15 @@ fn verdict_of(error: &WriteError) -> Verdict {
 
 impl State {
     /// Makes one entry of what waits. Field 4 of `Entry` is the batches, encoded already.
-    fn pack(&mut self, limits: &PackerLimits, queue: &Histogram) -> (Bytes, Vec<Done>) {
+    fn pack(
+        &mut self,
+        now_ms: u64,
+        limits: &PackerLimits,
+        queue: &Histogram,
+    ) -> (Bytes, Vec<Done>) {
         let bytes_max = limits.entry_bytes_max;
         let head = Entry {
-            now_ms: self.last_now_ms,
+            now_ms,
             seed: rand::random(),
             steps_max: limits.request_steps_max,
             row_steps: self.row_steps,
