@@ -41,7 +41,7 @@ use crate::snapshot::send::{self, SendError};
 use crate::speakers::Speakers;
 use crate::stage::{Meter, OnStage};
 use crate::types::{ClusterId, LeaderId, LogId, Node, NodeId, ShardId, Types, Vote};
-use answers::{Answers, Unanswered, answers, unless_given_up};
+use answers::{Answers, Unanswered, answers};
 
 mod answers;
 
@@ -229,11 +229,12 @@ impl Client {
         std::pin::Pin::new(&mut input).peek().await;
         let patience = self.options.idle_timeout;
         let mut route = self.route::<S>(patience).await?;
-        let unanswered = Unanswered::default();
+        let unanswered = Unanswered::new(Arc::clone(&self.growth), patience);
         let (sent, speakers) = (unanswered.clone(), self.sender.speakers.clone());
         let meter = Meter(Arc::clone(&self.on_stage));
         let requests = input.map(move |request| {
-            sent.push(request.entries.iter().map(entry_size).sum());
+            let after = request.prev_log_id.map_or(0, |id| id.index);
+            sent.push(after, request.entries.iter().map(entry_size).sum());
             // If another process speaks for the member since, the one at this stream has to know.
             route.target_start = speakers.last(route.target);
             meter.sent(append_out(route.clone(), &request))
@@ -241,8 +242,7 @@ impl Client {
         let mut client = self.connected::<S>()?;
         let call = client.append(requests);
         let replies = self.call::<S, _>(RPCTypes::AppendEntries, patience, call).await?;
-        let answers = answers::<S>(replies, unanswered.clone(), patience, self.on_stage.clone());
-        Ok(unless_given_up::<S>(answers, unanswered, Arc::clone(&self.growth)))
+        Ok(answers::<S>(replies, unanswered, Arc::clone(&self.on_stage)))
     }
 }
 

@@ -10,7 +10,7 @@ use openraft::errors::RPCError;
 use openraft::raft::StreamAppendResult;
 use parking_lot::Mutex;
 use proto::node::v1::AppendReply;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep};
 
 use super::{append_result, failed, unreachable};
 use crate::machine::StateMachine;
@@ -24,28 +24,55 @@ const BYTES_PER_MS_MIN: usize = 64;
 pub(super) type Answers<S> =
     BoxStream<'static, Result<StreamAppendResult<Types<S>>, RPCError<Types<S>>>>;
 
-/// Of each append in flight, when it was sent and how long it may travel. A cheap handle.
-#[derive(Clone, Default)]
-pub(super) struct Unanswered(Arc<Mutex<VecDeque<(Instant, Duration)>>>);
+/// How often a stream that waits is looked at.
+const PERIOD: Duration = Duration::from_millis(250);
+
+/// The appends in flight, oldest first. A cheap handle.
+#[derive(Clone)]
+pub(super) struct Unanswered {
+    appends: Arc<Mutex<VecDeque<Append>>>,
+    growth: Arc<Growth>,
+    /// How long a reply may take once its append has arrived.
+    patience: Duration,
+}
+
+#[derive(Clone, Copy)]
+struct Append {
+    sent: Instant,
+    /// The index before its entries.
+    after: u64,
+    bytes: usize,
+}
 
 impl Unanswered {
-    pub fn push(&self, bytes: usize) {
-        let travel = Duration::from_millis((bytes / BYTES_PER_MS_MIN) as u64);
-        self.0.lock().push_back((Instant::now(), travel));
+    pub fn new(growth: Arc<Growth>, patience: Duration) -> Self {
+        Self { appends: Arc::default(), growth, patience }
     }
 
-    /// Returns when the oldest is overdue. Its time runs from now, or from when it is sent.
-    async fn overdue(&self, patience: Duration) {
+    pub fn push(&self, after: u64, bytes: usize) {
+        self.appends.lock().push_back(Append { sent: Instant::now(), after, bytes });
+    }
+
+    /// Returns why the next reply is waited for no longer.
+    async fn give_up(&self) -> &'static str {
         let begun = Instant::now();
         loop {
-            let oldest = self.0.lock().front().copied();
-            match oldest {
-                Some((sent, travel)) => {
-                    return sleep_until(sent.max(begun) + travel + patience).await;
-                }
-                None => sleep(patience).await,
+            match self.reason_to_give_up(begun) {
+                Some(reason) => return reason,
+                None => sleep(PERIOD).await,
             }
         }
+    }
+
+    fn reason_to_give_up(&self, last_reply: Instant) -> Option<&'static str> {
+        let Append { sent, after, bytes } = *self.appends.lock().front()?;
+        // openraft purges no log that is on its way, so a slow member would have it grow without end. After an error
+        // it purges, and sends a snapshot; meanwhile appends without entries tell what is committed.
+        if bytes > 0 && self.growth.has_given_up(after) {
+            return Some("too far behind for the log, it needs a snapshot");
+        }
+        let allowed = self.patience + Duration::from_millis((bytes / BYTES_PER_MS_MIN) as u64);
+        (sent.max(last_reply).elapsed() > allowed).then_some("an append was not answered")
     }
 }
 
@@ -54,7 +81,6 @@ impl Unanswered {
 pub(super) fn answers<S: StateMachine>(
     replies: tonic::Streaming<AppendReply>,
     unanswered: Unanswered,
-    patience: Duration,
     on_stage: OnStage,
 ) -> Answers<S> {
     let (state, opened) = (Some((replies, true)), Instant::now());
@@ -65,34 +91,15 @@ pub(super) fn answers<S: StateMachine>(
             let reply = tokio::select! {
                 biased;
                 reply = replies.next() => reply?.map_err(|status| failed::<S>(&status)),
-                () = unanswered.overdue(patience) => Err(unreachable::<S>(&"an append was not answered")),
+                reason = unanswered.give_up() => Err(unreachable::<S>(&reason)),
             };
-            unanswered.0.lock().pop_front();
+            unanswered.appends.lock().pop_front();
             let result = reply.and_then(append_result::<S>);
             let has_matched = matches!(result, Ok(Ok(_)));
             if is_first && has_matched {
                 on_stage(Stage::LogTakenUp, opened.elapsed());
             }
             Some((result, has_matched.then_some((replies, false))))
-        }
-    }))
-}
-
-/// The same, until the member turns out to be too far behind. While log is on its way to a member, openraft
-/// purges none of it: one that is slow, and answers all the same, would have the log grow without end.
-/// After an error openraft purges and sends a snapshot; a stream that merely ends is resumed.
-pub(super) fn unless_given_up<S: StateMachine>(
-    answers: Answers<S>,
-    unanswered: Unanswered,
-    growth: Arc<Growth>,
-) -> Answers<S> {
-    Box::pin(answers.map(move |answer| {
-        let Ok(Ok(matched)) = &answer else { return answer };
-        // Who is sent a snapshot hears what is committed as well, with no log to follow.
-        let is_sent_more = !unanswered.0.lock().is_empty();
-        match is_sent_more && growth.has_given_up(matched.map_or(0, |id| id.index)) {
-            true => Err(unreachable::<S>(&"too far behind for the log, it needs a snapshot")),
-            false => answer,
         }
     }))
 }
