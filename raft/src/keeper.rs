@@ -28,6 +28,9 @@ const SETTLED: Duration = Duration::from_secs(60);
 /// A member that lags by so many times the log that is kept gets a snapshot instead.
 const LAG_MAX: u64 = 4;
 
+/// While room is short the log is one part of so many of its usual length, and so fits into the reserve.
+const SHORT_LOG_PART: u64 = 8;
+
 /// How often it looks whether the snapshot is stale.
 const RENEWAL: Duration = Duration::from_secs(30);
 
@@ -63,9 +66,10 @@ async fn house<S: StateMachine>(inner: Weak<Inner<S>>, growth: Arc<Growth>) {
             return;
         }
         let options = inner.options();
+        let part = if inner.sender().probes.room() == Room::Enough { 1 } else { SHORT_LOG_PART };
         let grown = growth.total() - bytes;
         let beyond = metrics.last_applied > metrics.snapshot;
-        let due = grown >= options.snapshot_log_bytes
+        let due = grown >= options.snapshot_log_bytes / part
             || (beyond && since.elapsed() >= interval.min(options.snapshot_interval));
         if due {
             inner.want_snapshot();
@@ -76,14 +80,14 @@ async fn house<S: StateMachine>(inner: Weak<Inner<S>>, growth: Arc<Growth>) {
         growth.forget(purged);
         // Only what a snapshot holds may go.
         let covered = metrics.snapshot.map(|id| id.index);
-        let kept = growth.kept.load(Ordering::Relaxed);
-        let target = covered.min(growth.index_before(kept)).min(Some(growth.last_unpinned()));
-        if let Some(index) = target.filter(|index| *index > purged) {
+        let kept = growth.kept.load(Ordering::Relaxed) / part;
+        let given_up = covered.min(growth.index_before(LAG_MAX.saturating_mul(kept)));
+        let unneeded = covered.min(growth.index_before(kept)).min(Some(growth.last_unpinned()));
+        if let Some(index) = unneeded.max(given_up).filter(|index| *index > purged) {
             let _ = inner.raft().trigger().purge_log(index).await;
         }
         // Only now: who is given up makes way for a purge that is due already.
-        let far_behind = growth.index_before(LAG_MAX.saturating_mul(kept));
-        growth.give_up(covered.min(far_behind).unwrap_or(0));
+        growth.give_up(given_up.unwrap_or(0));
         let joint = metrics.membership_config.membership().get_joint_config().len() > 1;
         if joint
             && metrics.state.is_leader()

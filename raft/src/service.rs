@@ -201,7 +201,7 @@ impl<S: StateMachine> consensus_server::Consensus for ConsensusService<S> {
         let whole = manifest.clone();
         let offered = crate::beside::blocking(move || receiver.offer(vote, manifest)).await;
         Ok(Response::new(match offered {
-            Ok((_, files)) if !consensus.has_room_for(whole.bytes_of(&files)) => {
+            Ok((_, files)) if !consensus.admits_snapshot(whole.bytes_of(&files)) => {
                 let refused = "its disk has no room for it".into();
                 wire::SnapshotWants { refused, ..Default::default() }
             }

@@ -114,9 +114,9 @@ impl Housekeeper {
     /// Never waits for the writer, which may be waiting for a segment.
     fn once(&self) -> Result<()> {
         self.writer.segments.release(self.dead_before.load(Ordering::Acquire));
-        self.writer.segments.prepare()?;
-        self.compact()?;
-        self.declare_dead()
+        let prepared = self.writer.segments.prepare().and_then(|()| self.compact());
+        // Also on a full disk: a dead segment is the file that could not be made.
+        prepared.and(self.declare_dead())
     }
 
     fn all_shards(&self) -> Vec<Arc<Shard>> {

@@ -40,8 +40,7 @@ const PATIENCE: Duration = Duration::from_secs(3);
 pub(crate) struct Probes {
     pub addresses: Addresses,
     clock: Clock,
-    /// With the bytes that are free.
-    room: Mutex<(Room, u64)>,
+    disk: Mutex<room::Disk>,
     samples: Mutex<BTreeMap<NodeId, Sample>>,
 }
 
@@ -56,12 +55,16 @@ struct Sample {
 
 impl Probes {
     pub fn new(own: Node, clock: Clock) -> Self {
-        let room = Mutex::new((Room::Enough, u64::MAX));
-        Self { addresses: Addresses::new(own), clock, room, samples: Mutex::default() }
+        Self {
+            addresses: Addresses::new(own),
+            clock,
+            disk: Mutex::default(),
+            samples: Mutex::default(),
+        }
     }
 
     pub fn room(&self) -> Room {
-        self.room.lock().0
+        self.disk.lock().room()
     }
 
     pub fn has_heard(&self, id: NodeId) -> bool {

@@ -3,6 +3,9 @@
 //! An error of the log or the state machine stops a node, so one that is nearly full refuses in the transport what it
 //! could not store. It goes on answering heartbeats and votes.
 
+use tokio::time::Instant;
+
+use super::PATIENCE;
 use crate::consensus::Consensus;
 use crate::machine::StateMachine;
 use crate::types::NodeId;
@@ -28,14 +31,32 @@ impl Room {
     }
 }
 
+/// That of this node.
+#[derive(Default)]
+pub(super) struct Disk {
+    /// With the bytes that are free.
+    measured: Option<(Room, u64)>,
+    refused_snapshot: Option<Instant>,
+}
+
+impl Disk {
+    /// Nobody may count on a node that has no room for the snapshot it needs.
+    pub fn room(&self) -> Room {
+        match self.refused_snapshot.is_some_and(|at| at.elapsed() < PATIENCE) {
+            true => Room::Exhausted,
+            false => self.measured.map_or(Room::Enough, |(room, _)| room),
+        }
+    }
+}
+
 /// Room on disks.
 impl<S: StateMachine> Consensus<S> {
     /// Tells how this node's disk is.
     pub fn set_room(&self, room: Room, free_bytes: u64) {
-        *self.probes().room.lock() = (room, free_bytes);
+        self.probes().disk.lock().measured = Some((room, free_bytes));
     }
 
-    /// What was told last.
+    /// How it is.
     pub fn room(&self) -> Room {
         self.probes().room()
     }
@@ -64,8 +85,11 @@ impl<S: StateMachine> Consensus<S> {
     }
 
     /// Whether so much more of a snapshot leaves room to install it.
-    pub(crate) fn has_room_for(&self, bytes: u64) -> bool {
-        bytes <= self.probes().room.lock().1 / 10 * 9
+    pub(crate) fn admits_snapshot(&self, bytes: u64) -> bool {
+        let mut disk = self.probes().disk.lock();
+        let fits = disk.measured.is_none_or(|(_, free)| bytes <= free / 10 * 9);
+        disk.refused_snapshot = (!fits).then(Instant::now);
+        fits
     }
 
     fn has_majority_with(&self, fits: impl Fn(Room) -> bool) -> bool {
