@@ -24,8 +24,6 @@ use crate::server::Server;
 const PERIOD: Duration = Duration::from_millis(50);
 /// Between two attempts to make room.
 const PAUSE: Duration = Duration::from_secs(1);
-/// A compaction writes its output before it frees its input: all the data, but hardly more than this.
-const COMPACTION_BYTES_MAX: u64 = 1 << 30;
 
 /// Looks after the disk for as long as the node runs.
 pub(super) fn start(server: &Arc<Server>) {
@@ -64,6 +62,7 @@ fn measure(server: &Server) {
     let wanted = min.max(bytes * 3 / 4).saturating_add(margin + bytes.saturating_sub(held));
     let room = room(disk.free_bytes, &stats, wanted, min.min(bytes) / 2);
     replica.consensus.set_room(room, disk.free_bytes);
+    replica.current.load().limit_compactions(disk.free_bytes);
     crate::server::update_restrictions(server);
     if room == Room::Enough
         && held != bytes
@@ -78,7 +77,7 @@ fn room(free: u64, stats: &Stats, wanted: u64, needed: u64) -> Room {
     let flushed = free.saturating_sub(stats.dirty_bytes + stats.memtable_bytes);
     if flushed < needed {
         Room::Exhausted
-    } else if flushed.saturating_sub(stats.data_bytes().min(COMPACTION_BYTES_MAX)) < wanted {
+    } else if flushed.saturating_sub(stats.compaction_bytes()) < wanted {
         Room::Low
     } else {
         Room::Enough
@@ -94,16 +93,21 @@ fn allocate(path: &Path, bytes: u64) -> io::Result<()> {
 }
 
 async fn make_room(server: Arc<Server>) {
-    let mut compacted_at = None;
+    let (mut compacted_at, mut keys_max) = (None, 0);
     loop {
         sleep(PAUSE).await;
         let replica = server.replica.load_full();
         let (consensus, store) = (&replica.consensus, replica.current.load_full());
+        let (changes, keys) =
+            (server.telemetry.counters.keyspace_changes.get(), replica.key_count());
+        keys_max = keys.max(keys_max);
         if consensus.room() == Room::Enough {
             continue;
         }
-        let changes = server.telemetry.counters.keyspace_changes.get();
-        if !store.stats().is_compacting && compacted_at.replace(changes) != Some(changes) {
+        // While the data may not grow, nearly every change deletes something.
+        let has_garbage = consensus.lacks_room() || keys < keys_max - keys_max / 10;
+        if has_garbage && compacted_at != Some(changes) && !store.stats().is_compacting {
+            (compacted_at, keys_max) = (Some(changes), keys);
             store.compact_soon();
         }
         if consensus.status().is_leader()

@@ -49,7 +49,7 @@ pub(super) fn warnings(consensus: &Consensus<Keyspace>) -> Vec<String> {
         )
     });
     let disk = (consensus.room() != Room::Enough).then(|| {
-        format!("the disk of node {node} is full (storage.disk_free_min); make room or delete keys")
+        format!("the disk of node {node} is full (storage.disk_free_min); make room on it")
     });
     clock.into_iter().chain(disk).collect()
 }

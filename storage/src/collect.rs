@@ -61,18 +61,30 @@ pub(crate) fn collect_all(core: &Core, is_stopping: impl Fn() -> bool) -> Result
 
 /// Compacts some columns, a range of slots at a time.
 fn collect(core: &Core, columns: &[Column], is_stopping: impl Fn() -> bool) -> Result<()> {
-    core.drain()?;
-    core.delete_dead_values(&is_stopping)?;
-    core.drain_and(|| core.rocks.flush())?;
-    core.drop_dead_spaces()?;
+    expose_garbage(core, &is_stopping)?;
     core.deleted.clear(columns);
+    let must_wait = || core.collections_wait.load(Ordering::Relaxed) && !is_stopping();
     for part in 0..core.rocks.parts() {
+        if must_wait() {
+            while must_wait() {
+                std::thread::sleep(Duration::from_millis(50));
+            }
+            expose_garbage(core, &is_stopping)?;
+        }
         if is_stopping() {
             break;
         }
         columns.iter().for_each(|column| core.rocks.compact(*column, part));
     }
     Ok(())
+}
+
+/// Lets compactions know of all that was deleted so far.
+fn expose_garbage(core: &Core, is_stopping: impl Fn() -> bool) -> Result<()> {
+    core.drain()?;
+    core.delete_dead_values(is_stopping)?;
+    core.drain_and(|| core.rocks.flush())?;
+    core.drop_dead_spaces()
 }
 
 /// Runs at most one collection in the background.

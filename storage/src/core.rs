@@ -14,7 +14,7 @@
 //! * What RocksDB holds is the state after some applied entry: a drain writes frozen rows and the
 //!   root row that belongs to them in one batch.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
@@ -123,6 +123,10 @@ pub(crate) struct Core {
     pub dead_values: DeadValues,
     /// Collections that an operator has asked for, and that have not ended.
     pub collections_asked: AtomicU64,
+    /// Whether a compaction might not fit on the disk.
+    pub compactions_wait: AtomicBool,
+    /// The same of a collection, which first makes sure that all garbage may be dropped.
+    pub collections_wait: AtomicBool,
     pub cursors: Cursors,
     /// Snapshots that are being read.
     pub held: Held,
@@ -158,6 +162,8 @@ impl Core {
             dead_keys: AtomicU64::new(0),
             deleted: Deleted::default(),
             collections_asked: AtomicU64::new(0),
+            compactions_wait: AtomicBool::new(false),
+            collections_wait: AtomicBool::new(false),
             cursors: Cursors::default(),
             held: Held::default(),
             fault: OnceLock::new(),

@@ -246,6 +246,15 @@ impl Rocks {
         self.db.compact_range_cf_opt(self.family(column), from, until, &options);
     }
 
+    /// Has RocksDB begin no compactions by itself, or do so again. Without them it slows no writes down.
+    pub fn pause_compactions(&self, is_paused: bool) {
+        let option = [("disable_auto_compactions", if is_paused { "true" } else { "false" })];
+        for name in FAMILIES {
+            // It holds even if there is no room to note it in a file, which we never read.
+            let _ = self.db.set_options_cf(self.named(name), &option);
+        }
+    }
+
     /// Ends compactions early.
     pub fn cancel(&self) {
         self.db.cancel_all_background_work(true);

@@ -62,6 +62,11 @@ impl Stats {
     pub fn data_bytes(&self) -> u64 {
         self.live_file_bytes + self.memtable_bytes + self.dirty_bytes
     }
+
+    /// What a compaction may write before it frees its input: all the data, but hardly more than a gigabyte.
+    pub fn compaction_bytes(&self) -> u64 {
+        self.data_bytes().min(1 << 30)
+    }
 }
 
 impl Store {

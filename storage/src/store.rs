@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -171,7 +172,18 @@ impl Store {
         collect::collect_all(&self.core, || false)
     }
 
-    /// Has the background thread do that soon, whether it is worth while or not.
+    /// Has no compaction begin that might not fit into so many bytes: while one fills the disk, all else fails.
+    pub fn limit_compactions(&self, free_bytes: u64) {
+        let (core, stats) = (&self.core, self.stats());
+        let writes_nothing = stats.dbs.is_empty() && !core.are_dead_spaces_held();
+        let must_wait = stats.compaction_bytes() > free_bytes;
+        core.collections_wait.store(must_wait && !writes_nothing, Ordering::Relaxed);
+        if core.compactions_wait.swap(must_wait, Ordering::Relaxed) != must_wait {
+            core.rocks.pause_compactions(must_wait);
+        }
+    }
+
+    /// Has the background thread [compact](Self::compact) soon, whether it is worth while or not.
     pub fn compact_soon(&self) {
         Counters::add(&self.core.collections_asked, 1);
         self.core.signal.notify(true);
