@@ -64,7 +64,7 @@ fn collect(core: &Core, columns: &[Column], is_stopping: impl Fn() -> bool) -> R
     expose_garbage(core, &is_stopping)?;
     core.deleted.clear(columns);
     let must_wait = || core.collections_wait.load(Ordering::Relaxed) && !is_stopping();
-    for part in 0..core.rocks.parts() {
+    for part in core.rocks.parts() {
         if must_wait() {
             while must_wait() {
                 std::thread::sleep(Duration::from_millis(50));
@@ -74,7 +74,7 @@ fn collect(core: &Core, columns: &[Column], is_stopping: impl Fn() -> bool) -> R
         if is_stopping() {
             break;
         }
-        columns.iter().for_each(|column| core.rocks.compact(*column, part));
+        columns.iter().for_each(|column| core.rocks.compact(*column, &part));
     }
     Ok(())
 }

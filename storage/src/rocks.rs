@@ -9,6 +9,7 @@
 //!   [`Rocks::flush`] for ours. Nothing else flushes: flushing one alone loses writes.
 //! * Any error of RocksDB is a fault.
 
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -232,17 +233,21 @@ impl Rocks {
         Ok(())
     }
 
-    /// Into how many parts [`Rocks::compact`] cuts the rows of users.
-    pub fn parts(&self) -> u8 {
-        64
+    /// Cuts the rows of users, by their first byte, into parts of several files: a file is rewritten with every part
+    /// that it reaches into.
+    pub fn parts(&self) -> impl Iterator<Item = Range<u8>> {
+        const END: u8 = 64;
+        let count = (self.user_file_bytes() / (128 << 20)).clamp(1, END.into()) as u8;
+        let width = END / count;
+        (0..END).step_by(width.into()).map(move |start| start..start + width)
     }
 
     /// Compacts one part of a column that users fill, which drops the rows of dead spaces.
-    pub fn compact(&self, column: Column, part: u8) {
+    pub fn compact(&self, column: Column, part: &Range<u8>) {
         let mut options = CompactOptions::default();
         options.set_exclusive_manual_compaction(false);
-        options.set_bottommost_level_compaction(BottommostLevelCompaction::Force);
-        let (from, until) = (Some([part]), Some([part + 1]));
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+        let (from, until) = (Some([part.start]), Some([part.end]));
         self.db.compact_range_cf_opt(self.family(column), from, until, &options);
     }
 
