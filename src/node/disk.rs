@@ -15,6 +15,7 @@ use rustix::fs::{FallocateFlags, fallocate};
 use storage::Stats;
 use tokio::time::sleep;
 
+use crate::clock::now;
 use crate::config::value::Bytes;
 use crate::config::{Config, Disk};
 use crate::identity::RESERVE;
@@ -24,11 +25,14 @@ use crate::server::Server;
 const PERIOD: Duration = Duration::from_millis(50);
 /// Between two attempts to make room.
 const PAUSE: Duration = Duration::from_secs(1);
+/// Between two compactions, unless keys were deleted.
+const REST: Duration = Duration::from_secs(30);
 
 /// Looks after the disk for as long as the node runs.
 pub(super) fn start(server: &Arc<Server>) {
     measure(server);
-    tokio::spawn(make_room(Arc::clone(server)));
+    tokio::spawn(compact(Arc::clone(server)));
+    tokio::spawn(hand_over(Arc::clone(server)));
     let server = Arc::clone(server);
     tokio::spawn(async move {
         loop {
@@ -58,7 +62,7 @@ fn measure(server: &Server) {
     let (reserve, bytes) = (dir.join(RESERVE), config.storage.disk_reserve_bytes.0);
     let held = reserve.metadata().map_or(0, |file| file.len());
     // The data does not grow into the reserve, nor again before there is clearly room.
-    let margin = if before == Room::Enough { 0 } else { min / 4 };
+    let margin = if before == Room::Enough { 0 } else { min / 4 + stats.compaction_bytes() / 4 };
     let wanted = min.max(bytes * 3 / 4).saturating_add(margin + bytes.saturating_sub(held));
     let room = room(disk.free_bytes, &stats, wanted, min.min(bytes) / 2);
     replica.consensus.set_room(room, disk.free_bytes);
@@ -92,27 +96,40 @@ fn allocate(path: &Path, bytes: u64) -> io::Result<()> {
     Ok(())
 }
 
-async fn make_room(server: Arc<Server>) {
-    let (mut compacted_at, mut keys_max) = (None, 0);
+async fn compact(server: Arc<Server>) {
+    let (mut changes_seen, mut keys_max, mut rested) = (None, 0, now());
     loop {
         sleep(PAUSE).await;
         let replica = server.replica.load_full();
-        let (consensus, store) = (&replica.consensus, replica.current.load_full());
-        let (changes, keys) =
-            (server.telemetry.counters.keyspace_changes.get(), replica.key_count());
+        let (store, keys) = (replica.current.load_full(), replica.key_count());
         keys_max = keys.max(keys_max);
-        if consensus.room() == Room::Enough {
+        if replica.consensus.room() == Room::Enough {
             continue;
         }
+        // No commit may come that would notice a fault in the background.
+        store.check().unwrap_or_else(|fault| crate::fault::fatal(&fault));
         // While the data may not grow, nearly every change deletes something.
-        let has_garbage = consensus.lacks_room() || keys < keys_max - keys_max / 10;
-        if has_garbage && compacted_at != Some(changes) && !store.stats().is_compacting {
-            (compacted_at, keys_max) = (Some(changes), keys);
+        let changes = Some(server.telemetry.counters.keyspace_changes.get());
+        let has_shrunk = replica.consensus.lacks_room() && changes != changes_seen;
+        if store.stats().is_compacting {
+            rested = now() + REST;
+        } else if keys < keys_max - keys_max / 10 || (has_shrunk && now() >= rested) {
+            (changes_seen, keys_max, rested) = (changes, keys, now() + REST);
             store.compact_soon();
         }
-        if consensus.status().is_leader()
-            && let Some(to) = consensus.voters_with(|room| room == Room::Enough).first()
-            && let Err(error) = consensus.transfer_leader(Some(*to)).await
+    }
+}
+
+/// Only where the data goes on growing: then this node will have to stop taking it.
+async fn hand_over(server: Arc<Server>) {
+    loop {
+        sleep(PAUSE).await;
+        let consensus = server.replica.load().consensus.clone();
+        let (status, roomy) = (consensus.status(), consensus.voters_with(|it| it == Room::Enough));
+        if status.is_leader()
+            && !roomy.contains(&status.node)
+            && 2 * roomy.len() > status.voters.len()
+            && let Err(error) = consensus.transfer_leader(roomy.first().copied()).await
         {
             tracing::warn!(%error, "this node leads on, although its disk is full");
         }

@@ -63,9 +63,10 @@ impl Stats {
         self.live_file_bytes + self.memtable_bytes + self.dirty_bytes
     }
 
-    /// What a compaction may write before it frees its input: all the data, but hardly more than a gigabyte.
+    /// Room to keep free for compactions. One may write all the data before it frees its input, which a checkpoint
+    /// holds for a while longer; of a large store it takes only a part.
     pub fn compaction_bytes(&self) -> u64 {
-        self.data_bytes().min(1 << 30)
+        (2 * self.data_bytes()).min(1 << 30)
     }
 }
 

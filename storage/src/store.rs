@@ -176,7 +176,7 @@ impl Store {
     pub fn limit_compactions(&self, free_bytes: u64) {
         let (core, stats) = (&self.core, self.stats());
         let writes_nothing = stats.dbs.is_empty() && !core.are_dead_spaces_held();
-        let must_wait = stats.compaction_bytes() > free_bytes;
+        let must_wait = free_bytes < stats.compaction_bytes() / 4 * 3;
         core.collections_wait.store(must_wait && !writes_nothing, Ordering::Relaxed);
         if core.compactions_wait.swap(must_wait, Ordering::Relaxed) != must_wait {
             core.rocks.pause_compactions(must_wait);

@@ -57,13 +57,13 @@ fn a_cluster_that_fills_its_disks_reads_and_deletes_and_then_writes_again() {
     let node = &machines.cluster.nodes[1];
     let first = write(node, "first", usize::MAX);
     println!("{} values fit", first.acknowledged.len());
-    assert!(first.acknowledged.len() > 1000);
+    assert!(first.acknowledged.len() > 700);
     assert_found(&node.address(), std::slice::from_ref(&first));
     for keys in first.acknowledged[100..].chunks(100) {
         let request = Vec::from_iter(["DEL"].into_iter().chain(keys.iter().map(String::as_str)));
         assert_eq!(node.ask(&request), Reply::Integer(keys.len() as i64));
     }
-    machines.cluster.wait_for("room", |_| write(node, "second", 700).refused.is_empty());
+    machines.cluster.wait_for("room", |_| write(node, "second", 300).refused.is_empty());
     machines.cluster.await_health();
     machines.cluster.assert_equal_digests();
 }
@@ -72,7 +72,7 @@ fn a_cluster_that_fills_its_disks_reads_and_deletes_and_then_writes_again() {
 fn a_node_starts_on_a_disk_without_a_free_byte() {
     let Some(mut machines) = Machines::with(1, MEGABYTES, &[]) else { return };
     let node = &mut machines.cluster.nodes[0];
-    let tally = write(node, "first", 1500);
+    let tally = write(node, "first", usize::MAX);
     node.kill();
     take_the_rest(&machines.disks[0]);
     node.restart();
@@ -91,10 +91,10 @@ fn one_full_disk_stops_nobody_else() {
     let filler = take_the_rest(&machines.disks[nodes[0]]);
     cluster.wait_for("it to hand over", |c| c.leader().is_some_and(|it| it != nodes[0]));
     assert!(other.cli(&["status"]).1.contains("is full"));
-    assert_eq!(write(other, "meanwhile", 900).acknowledged.len(), 900);
+    assert_eq!(write(other, "meanwhile", 700).acknowledged.len(), 700);
     std::fs::remove_file(filler).unwrap();
     cluster
-        .wait_for("it to catch up", |c| c.nodes[nodes[0]].ask(&["DBSIZE"]) == Reply::Integer(900));
+        .wait_for("it to catch up", |c| c.nodes[nodes[0]].ask(&["DBSIZE"]) == Reply::Integer(700));
     await_room(&machines);
     cluster.assert_equal_digests();
 }
