@@ -23,6 +23,7 @@ use openraft::raft::{
 };
 use proto::node::v1 as wire;
 use proto::node::v1::consensus_client::ConsensusClient;
+use tokio::sync::oneshot;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
@@ -232,7 +233,10 @@ impl Client {
         let unanswered = Unanswered::new(Arc::clone(&self.growth), patience);
         let (sent, speakers) = (unanswered.clone(), self.sender.speakers.clone());
         let meter = Meter(Arc::clone(&self.on_stage));
-        let requests = input.map(move |request| {
+        // The connection may go on asking for requests after the answers are given up. All streams to a member draw
+        // from one source, so it would take those of the next one, and nobody would miss them.
+        let (open, closed) = oneshot::channel::<()>();
+        let requests = input.take_until(closed).map(move |request| {
             let after = request.prev_log_id.map_or(0, |id| id.index);
             sent.push(after, request.entries.iter().map(entry_size).sum());
             // If another process speaks for the member since, the one at this stream has to know.
@@ -242,7 +246,10 @@ impl Client {
         let mut client = self.connected::<S>()?;
         let call = client.append(requests);
         let replies = self.call::<S, _>(RPCTypes::AppendEntries, patience, call).await?;
-        Ok(answers::<S>(replies, unanswered, Arc::clone(&self.on_stage)))
+        let answers = answers::<S>(replies, unanswered, Arc::clone(&self.on_stage));
+        Ok(Box::pin(answers.inspect(move |_| {
+            let _held = &open;
+        })))
     }
 }
 
