@@ -29,8 +29,25 @@ pub struct SortedSetMut<'t, 's>(Open<'t, 's>);
 
 /// A score so that the order of bytes is that of scores. There is one zero.
 fn ordered(score: f64) -> [u8; SCORE_BYTES] {
-    let bits = (score + 0.0).to_bits();
+    signed(score + 0.0)
+}
+
+/// The same with two zeros.
+fn signed(score: f64) -> [u8; SCORE_BYTES] {
+    let bits = score.to_bits();
     (if bits >> 63 == 0 { bits ^ 1 << 63 } else { !bits }).to_be_bytes()
+}
+
+/// The value of a member of a large sorted set: nothing, unless its key cannot tell the score. In Redis, too, only
+/// large ones keep the sign of a zero.
+fn value_of(score: f64) -> &'static [u8] {
+    const MINUS_ZERO: [u8; SCORE_BYTES] = (u64::MAX >> 1).to_be_bytes();
+    if signed(score) == MINUS_ZERO { &MINUS_ZERO } else { b"" }
+}
+
+/// The bytes of the score of an element.
+fn score_bytes<'e>(key: &'e [u8], value: &'e [u8]) -> &'e [u8] {
+    if value.is_empty() { &key[..SCORE_BYTES] } else { value }
 }
 
 fn score_in(key: &[u8]) -> f64 {
@@ -135,7 +152,7 @@ impl<'v> SortedSet<'v> {
 
     /// The member at an index, and its score.
     pub fn at(&self, index: u64) -> Result<Option<(Bytes, f64)>> {
-        Ok(self.now.at(self.pages, index)?.kept_key().map(read))
+        Ok(member_at(&self.now.at(self.pages, index)?))
     }
 
     /// Calls `f` with the members of a range of indexes and their scores in order, until it breaks.
@@ -144,8 +161,8 @@ impl<'v> SortedSet<'v> {
         range: Range<u64>,
         mut f: impl FnMut(Bytes, f64) -> ControlFlow<()>,
     ) -> Result<()> {
-        self.now.walk(self.pages, range, |key, _| {
-            let (member, score) = read(key);
+        self.now.walk(self.pages, range, |key, value| {
+            let (member, score) = read(key, &value);
             f(member, score)
         })
     }
@@ -156,8 +173,8 @@ impl<'v> SortedSet<'v> {
         range: Range<u64>,
         mut f: impl FnMut(Bytes, f64) -> ControlFlow<()>,
     ) -> Result<()> {
-        self.now.walk_back(self.pages, range, |key, _| {
-            let (member, score) = read(key);
+        self.now.walk_back(self.pages, range, |key, value| {
+            let (member, score) = read(key, &value);
             f(member, score)
         })
     }
@@ -177,8 +194,12 @@ impl<'v> SortedSet<'v> {
     }
 }
 
-fn read(mut key: Bytes) -> (Bytes, f64) {
-    let score = score_in(&key);
+fn member_at(place: &Place) -> Option<(Bytes, f64)> {
+    Some(read(place.kept_key()?, place.value()?))
+}
+
+fn read(mut key: Bytes, value: &[u8]) -> (Bytes, f64) {
+    let score = score_in(score_bytes(&key, value));
     key.advance(SCORE_BYTES);
     (key, score)
 }
@@ -214,16 +235,17 @@ impl SortedSetMut<'_, '_> {
     /// Puts members, all different, into a sorted set that has none.
     pub fn fill(&mut self, members: &[(Bytes, f64)]) -> Result<()> {
         self.0.touch();
-        let mut keys: Vec<_> =
-            members.iter().map(|(member, score)| key_of(*score, member)).collect();
-        keys.sort_unstable();
-        let elements: Vec<_> = keys.iter().map(|key| (&key[..], &b""[..])).collect();
+        let element = |(member, score): &(Bytes, f64)| (key_of(*score, member), value_of(*score));
+        let mut sorted: Vec<_> = members.iter().map(element).collect();
+        sorted.sort_unstable();
+        let mut elements: Vec<_> = sorted.iter().map(|(key, value)| (&key[..], *value)).collect();
         let limits = self.limits();
         let are_short =
             || members.iter().all(|(member, _)| limits.allow(Limit::SortedSetBytes, member.len()));
         if !limits.allow(Limit::SortedSetMembers, members.len()) || !are_short() {
             return self.become_large(&elements);
         }
+        elements.iter_mut().for_each(|(_, value)| *value = b"");
         self.0.become_small(Encoding::Listpack, &elements)
     }
 
@@ -235,7 +257,7 @@ impl SortedSetMut<'_, '_> {
     /// Removes the member at an index, and returns it with its score.
     pub fn take(&mut self, index: u64) -> Result<Option<(Bytes, f64)>> {
         let place = self.0.now().at(self.0.pages(), index)?;
-        let member = place.kept_key().map(read);
+        let member = member_at(&place);
         if member.is_some() {
             self.0.remove_at(place)?;
         }
@@ -269,9 +291,8 @@ impl SortedSetMut<'_, '_> {
 
 /// The elements of a sorted set as its second tree has them.
 pub(super) fn by_member(pages: &dyn Pages, elements: &[(&[u8], &[u8])]) -> Vec<(Vec<u8>, Vec<u8>)> {
-    let score = |(key, _): &(&[u8], _)| {
-        let (score, member) = key.split_at(SCORE_BYTES);
-        (hashed(pages, member), score.to_vec())
+    let score = |(key, value): &(&[u8], &[u8])| {
+        (hashed(pages, &key[SCORE_BYTES..]), score_bytes(key, value).to_vec())
     };
     let mut scores: Vec<_> = elements.iter().map(score).collect();
     scores.sort_unstable();
@@ -296,7 +317,7 @@ impl Open<'_, '_> {
         let old = by_name.value().map(score_in);
         if old != Some(score) {
             self.move_member(member, old, score)?;
-            self.replace_score(len, by_name, Some((&name, &ordered(score))))?;
+            self.replace_score(len, by_name, Some((&name, &signed(score))))?;
         }
         Ok(old)
     }
@@ -312,7 +333,8 @@ impl Open<'_, '_> {
         }
         let key = key_of(score, member);
         let place = self.now().find(self.pages(), &key)?;
-        self.replace(place, Some((&key, b"")))
+        let value = if self.now().inline().is_some() { b"" } else { value_of(score) };
+        self.replace(place, Some((&key, value)))
     }
 
     /// Removes a member, and returns its score.
