@@ -40,20 +40,21 @@ pub(crate) fn edits(from: &[u8], to: &[u8]) -> Option<Vec<u8>> {
 /// How many old elements have gone, and which new ones stand in their place, from the first place to the last. Keys
 /// tell which came and which went; lists have none, and change at their ends.
 fn differences(old: &Page<'_>, new: &Page<'_>) -> Vec<(usize, Range<usize>)> {
-    let is_same = |back: &usize| old.body(old.len - back) == new.body(new.len - back);
+    let is_same = |back: &usize| {
+        let at = old.len - back;
+        old.key(at).is_empty() && old.body(at) == new.body(new.len - back)
+    };
     let behind = (1..=old.len.min(new.len)).take_while(is_same).count();
     let (mut olds, mut news) = (0..old.len - behind, 0..new.len - behind);
     let mut found: Vec<(usize, Range<usize>)> = Vec::new();
     loop {
-        let (from, to) = (olds.start, news.start);
+        let same = old.same_as(&olds, &(*new, news.clone()));
+        let (from, to) = (olds.start + same, news.start + same);
+        (olds.start, news.start) = (from, to);
         let order = match (olds.is_empty(), news.is_empty()) {
             (true, true) => return found,
             (false, true) => Ordering::Less,
             (true, false) => Ordering::Greater,
-            _ if old.body(from) == new.body(to) => {
-                (olds.start, news.start) = (from + 1, to + 1);
-                continue;
-            }
             _ => old.key(from).cmp(new.key(to)),
         };
         olds.start += usize::from(order.is_le());

@@ -8,6 +8,7 @@ use bytes::{Buf, Bytes};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::collection::{Collection, Open};
+use super::page::{Key, key_with};
 use super::tree::{Pages, Place};
 use crate::error::Result;
 use crate::header::{Encoding, integer};
@@ -16,9 +17,9 @@ use crate::header::{Encoding, integer};
 pub(super) const HASH_BYTES: usize = 4;
 
 /// The key of a name in a large collection.
-pub(super) fn hashed(pages: &dyn Pages, name: &[u8]) -> Vec<u8> {
+pub(super) fn hashed(pages: &dyn Pages, name: &[u8]) -> Key {
     let hash = (xxh3_64_with_seed(name, pages.hash_seed()) >> 32) as u32;
-    [&hash.to_be_bytes(), name].concat()
+    key_with(&hash.to_be_bytes(), name)
 }
 
 /// The key of an integer in a set of them.

@@ -7,7 +7,10 @@
 //! Ends count from the first body. They take 2 bytes, or 4 in a page that is longer than 64 KiB.
 //! A page is never changed: another one is joined out of parts of it.
 
+use std::hint::select_unpredictable;
 use std::ops::Range;
+
+use smallvec::SmallVec;
 
 /// A page that is longer than this is cut.
 pub(crate) const PAGE_BYTES: usize = 2048;
@@ -24,6 +27,16 @@ pub(crate) struct Page<'a> {
     pub len: usize,
     /// Bytes of one end.
     width: usize,
+}
+
+/// The key of an element, made without an allocation if it is short.
+pub(crate) type Key = SmallVec<[u8; 48]>;
+
+/// A name behind what gives it its place.
+pub(crate) fn key_with(prefix: &[u8], name: &[u8]) -> Key {
+    let mut key = Key::from_slice(prefix);
+    key.extend_from_slice(name);
+    key
 }
 
 /// Some elements of a page.
@@ -61,7 +74,7 @@ impl<'a> Page<'a> {
     }
 
     /// The bytes of an element.
-    #[inline]
+    #[inline(always)]
     pub fn body(&self, index: usize) -> &'a [u8] {
         &self.bodies[self.end(index)..self.end(index + 1)]
     }
@@ -74,18 +87,30 @@ impl<'a> Page<'a> {
 
     /// The place of a key among keys in order, or where it would be.
     pub fn search(&self, key: &[u8]) -> Result<usize, usize> {
-        let (mut from, mut to) = (0, self.len);
-        let first = head(key);
-        while from < to {
-            let middle = (from + to) / 2;
-            let other = self.key(middle);
-            match head(other).cmp(&first).then_with(|| other.cmp(key)) {
-                std::cmp::Ordering::Less => from = middle + 1,
-                std::cmp::Ordering::Greater => to = middle,
-                std::cmp::Ordering::Equal => return Ok(middle),
+        let (first, mut at, mut left) = (head(key), 0, self.len);
+        // Which way it goes cannot be predicted, so that is no branch.
+        while left > 0 {
+            let (half, other) = (left / 2, self.key(at + left / 2));
+            let its = head(other);
+            let order = if its == first { other.cmp(key) } else { its.cmp(&first) };
+            if order.is_eq() {
+                return Ok(at + half);
             }
+            (at, left) =
+                select_unpredictable(order.is_lt(), (at + half + 1, left - half - 1), (at, half));
         }
-        Err(from)
+        Err(at)
+    }
+
+    /// How many of some elements, from the first on, are the same as those of another page.
+    pub fn same_as(&self, own: &Range<usize>, (other, its): &Part<'_>) -> usize {
+        let (from, its_from) = (self.end(own.start), other.end(its.start));
+        let bytes = common_prefix(&self.bodies[from..], &other.bodies[its_from..]);
+        let is_same = |count: &usize| {
+            let len = self.end(own.start + count) - from;
+            len <= bytes && len == other.end(its.start + count) - its_from
+        };
+        (1..=own.len().min(its.len())).take_while(is_same).count()
     }
 
     /// Bytes that elements take.
@@ -117,10 +142,30 @@ impl<'a> Page<'a> {
 }
 
 /// The beginning of a key as a number: most keys differ there.
+#[inline]
 fn head(key: &[u8]) -> u64 {
-    let byte = |(at, byte): (usize, &u8)| u64::from(*byte) << (56 - 8 * at);
-    let short = || key.iter().enumerate().map(byte).fold(0, |head, byte| head | byte);
-    key.first_chunk().map_or_else(short, |head| u64::from_be_bytes(*head))
+    if let Some(head) = key.first_chunk() {
+        return u64::from_be_bytes(*head);
+    }
+    // Separators are short. Of one to seven bytes the first and the last few are all.
+    let len = key.len();
+    match (key.first_chunk(), key.last_chunk()) {
+        (Some(first), Some(last)) => {
+            let [first, last] = [first, last].map(|bytes| u64::from(u32::from_be_bytes(*bytes)));
+            first << 32 | last << (64 - 8 * len)
+        }
+        _ if len == 0 => 0,
+        _ => [0, len / 2, len - 1]
+            .into_iter()
+            .fold(0, |head, at| head | u64::from(key[at]) << (56 - 8 * at)),
+    }
+}
+
+/// With how many bytes both begin.
+pub(super) fn common_prefix(one: &[u8], other: &[u8]) -> usize {
+    let chunks = one.as_chunks::<16>().0.iter().zip(other.as_chunks().0);
+    let whole = 16 * chunks.take_while(|(a, b)| a == b).count();
+    whole + one[whole..].iter().zip(&other[whole..]).take_while(|(a, b)| a == b).count()
 }
 
 /// Bytes of one end in a page that is so long.

@@ -7,6 +7,7 @@ use bytes::{Buf, Bytes};
 
 use super::collection::{Collection, Open};
 use super::members::hashed;
+use super::page::{Key, key_with};
 use super::tree::{Pages, Place};
 use crate::error::Result;
 use crate::header::{Encoding, Kind};
@@ -56,8 +57,8 @@ fn score_in(key: &[u8]) -> f64 {
 }
 
 /// The key of a member.
-pub(super) fn key_of(score: f64, member: &[u8]) -> Vec<u8> {
-    [&ordered(score), member].concat()
+pub(super) fn key_of(score: f64, member: &[u8]) -> Key {
+    key_with(&ordered(score), member)
 }
 
 impl View<'_> {
@@ -290,7 +291,7 @@ impl SortedSetMut<'_, '_> {
 }
 
 /// The elements of a sorted set as its second tree has them.
-pub(super) fn by_member(pages: &dyn Pages, elements: &[(&[u8], &[u8])]) -> Vec<(Vec<u8>, Vec<u8>)> {
+pub(super) fn by_member(pages: &dyn Pages, elements: &[(&[u8], &[u8])]) -> Vec<(Key, Vec<u8>)> {
     let score = |(key, value): &(&[u8], &[u8])| {
         (hashed(pages, &key[SCORE_BYTES..]), score_bytes(key, value).to_vec())
     };

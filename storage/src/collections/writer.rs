@@ -363,8 +363,7 @@ fn inner_page(children: &[Child]) -> Vec<u8> {
 
 /// The shortest key that is greater than `left` and not greater than `right`.
 fn between<'k>(left: &[u8], right: &'k [u8]) -> &'k [u8] {
-    let same = left.iter().zip(right).take_while(|(a, b)| a == b).count();
-    &right[..(same + 1).min(right.len())]
+    &right[..(page::common_prefix(left, right) + 1).min(right.len())]
 }
 
 /// How many elements a page keeps when it is cut, however long they are. With one child each, inner pages
