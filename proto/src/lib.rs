@@ -1,7 +1,7 @@
 //! What must stay compatible between versions of Talus: the contents of the Raft log
 //! ([`log::v1`]) and what nodes say to each other ([`node::v1`]).
 //!
-//! The `.proto` files are the specification; this crate only makes them Rust. `bytes` fields are
+//! The `.proto` files are the specification; this crate makes them Rust. `bytes` fields are
 //! [`bytes::Bytes`], so decoding out of a `Bytes` shares its memory instead of copying it.
 //!
 //! Invariants
@@ -11,6 +11,12 @@
 
 /// The Raft log: what one entry carries.
 pub mod log {
+    mod decode;
+    mod encode;
+
+    pub use decode::EntryDecoder;
+    pub use encode::put_item;
+
     /// Version 1 of the log's contents.
     #[allow(missing_docs, reason = "generated; the documentation is in the .proto file")]
     #[allow(clippy::all, clippy::too_many_lines, reason = "generated")]

@@ -27,7 +27,7 @@ use std::time::Instant;
 
 use arc_swap::ArcSwap;
 use bytes::{Bytes, BytesMut};
-use prost::Message;
+use proto::log::EntryDecoder;
 use proto::log::v1::{Batch, Entry, Item, Origin, Watch};
 use raft::{Committed, Mutant, Records, StateMachine, replace_file, sync_dir};
 use resp::{Protocol, Reply, ReplyError};
@@ -69,6 +69,7 @@ pub struct Keyspace {
     /// As their rows have them, those of the open transaction included.
     users: Arc<Users>,
     home: Home,
+    decoder: EntryDecoder,
     observer: Option<Arc<dyn Observer>>,
     /// Those of the entries that are being applied.
     attempts: Vec<Attempt>,
@@ -197,6 +198,7 @@ impl Keyspace {
             sessions,
             users,
             home,
+            decoder: EntryDecoder::default(),
             observer: None,
             attempts: Vec::new(),
             callers: Vec::new(),
@@ -261,7 +263,7 @@ impl Keyspace {
         hurry: Hurry,
     ) -> io::Result<(Outcome, f64)> {
         let Some(command) = &entry.command else { return Ok((Vec::new(), 0.0)) };
-        let decoded = Entry::decode(command.clone()).map_err(io::Error::other)?;
+        let decoded = self.decoder.decode(command).map_err(io::Error::other)?;
         level::rise(txn, decoded.level)?;
         txn.set_entry(entry.index, broken::log_time(&decoded), decoded.seed);
         let Entry { lacks_replicas, is_full, lacks_room, .. } = decoded;
@@ -279,6 +281,7 @@ impl Keyspace {
             outcome.push(self.apply_batch(txn, batch, &mut budget, items_before)?);
             items_before += batch.items.len() as u64;
         }
+        self.decoder.recycle(decoded);
         Ok((outcome, budget.spent()))
     }
 

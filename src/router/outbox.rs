@@ -4,7 +4,8 @@ use std::collections::VecDeque;
 use std::time::Instant;
 
 use bytes::{Buf, Bytes, BytesMut};
-use prost::encoding::{WireType, encode_varint, encoded_len_varint, message, uint32, uint64};
+use prost::encoding::message;
+use proto::log::put_item;
 use proto::log::v1::{Item, Origin};
 use raft::{Mutant, NodeId};
 use resp::{Reply, ReplyError};
@@ -357,43 +358,6 @@ impl Ticket {
     }
 }
 
-/// Writes an item as a field of `Batch`. Nearly all are one request and nothing else, and for those the generated
-/// code takes longer than to read them from the client: it measures each word three times, and clones it.
-fn put_item(item: &Item, out: &mut BytesMut) {
-    let Item { db, transaction: false, watches, requests, waiter: 0, author: 0, user } = item
-    else {
-        return message::encode(2, item, out);
-    };
-    let ([], [request]) = (&watches[..], &requests[..]) else {
-        return message::encode(2, item, out);
-    };
-    let field = |bytes: usize| 1 + encoded_len_varint(bytes as u64) + bytes;
-    let words = request.args.iter().map(|word| field(word.len())).sum();
-    let db = Some(db).filter(|db| **db != 0);
-    let user = Some(user).filter(|user| **user != 0);
-    let numbers = db.map_or(0, |db| uint32::encoded_len(1, db))
-        + user.map_or(0, |user| uint64::encoded_len(6, user));
-    begin_field(2, numbers + field(words), out);
-    db.into_iter().for_each(|db| uint32::encode(1, db, out));
-    begin_field(4, words, out);
-    for word in &request.args {
-        begin_field(1, word.len(), out);
-        out.extend_from_slice(word);
-    }
-    user.into_iter().for_each(|user| uint64::encode(6, user, out));
-}
-
-/// Begins a field of so many bytes, whose number is below 16.
-#[inline]
-fn begin_field(number: u8, bytes: usize, out: &mut BytesMut) {
-    let key = number << 3 | WireType::LengthDelimited as u8;
-    if bytes < 0x80 {
-        return out.extend_from_slice(&[key, bytes as u8]);
-    }
-    out.extend_from_slice(&[key]);
-    encode_varint(bytes as u64, out);
-}
-
 /// `Batch { origin, items }`; the items are encoded fields already.
 fn encode_batch(origin: &Origin, items: &Bytes) -> Bytes {
     let mut batch = BytesMut::with_capacity(items.len() + 48);
@@ -436,19 +400,6 @@ mod tests {
         let replies = answer.try_recv().expect("answered");
         let Some(Reply::Error(error)) = replies.first() else { panic!("no error: {replies:?}") };
         error.to_string()
-    }
-
-    #[test]
-    fn items_are_written_as_the_generated_code_does() {
-        for (db, bytes) in [0, 15].into_iter().flat_map(|db| (0..300).map(move |it| (db, it))) {
-            let request =
-                proto::log::v1::Request { args: vec!["DEL".into(), vec![7; bytes].into()] };
-            let item = Item { db, requests: vec![request], user: db.into(), ..Item::default() };
-            let (mut ours, mut generated) = (BytesMut::new(), BytesMut::new());
-            put_item(&item, &mut ours);
-            message::encode(2, &item, &mut generated);
-            assert_eq!(ours, generated);
-        }
     }
 
     #[test]
