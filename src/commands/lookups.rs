@@ -46,6 +46,11 @@ pub fn lookups<'r>(db: u32, request: &'r [Bytes]) -> impl Iterator<Item = Lookup
     keys().map(of_key).chain(keys().take(1).flat_map(named))
 }
 
+/// What is the key of nearly all requests, told without a look at their rows.
+pub fn likely_key(request: &[Bytes]) -> Option<&[u8]> {
+    request.get(1).map(Bytes::as_ref)
+}
+
 impl Place {
     /// score member [score member ...]
     const SCORED: Self = Self::InGroups { words: 2, at: 1 };

@@ -69,7 +69,7 @@ pub use events::{Event, events};
 pub use hints::{Category, Group, Hints};
 pub use key_specs::{KeyFlags, KeySpec, Keys};
 pub use keys::Migration;
-pub use lookups::lookups;
+pub use lookups::{likely_key, lookups};
 pub use modules::Module;
 pub use pika::PikaVerb;
 pub use resp::REDIS_VERSION;

@@ -31,7 +31,7 @@ use proto::log::EntryDecoder;
 use proto::log::v1::{Batch, Entry, Item, Origin, Watch};
 use raft::{Committed, Mutant, Records, StateMachine, replace_file, sync_dir};
 use resp::{Protocol, Reply, ReplyError};
-use storage::{Options, Restrictions, Shared, Store, Txn, View};
+use storage::{Options, PREFETCHED_MAX, Restrictions, Shared, Store, Txn, View};
 
 use crate::commands::acl::{Caller, Users};
 use crate::commands::{self, attempt, restrictions};
@@ -317,6 +317,9 @@ impl Keyspace {
         let mut replies = Vec::with_capacity(batch.items.len());
         let mut user = None;
         for (number, item) in batch.items.iter().enumerate() {
+            if number % PREFETCHED_MAX == 0 {
+                prefetch(txn, &batch.items[number..]);
+            }
             if !users::admit(&self.users, item) {
                 replies.push(Reply::Error(ReplyError::OutdatedUser));
                 continue;
@@ -347,6 +350,14 @@ fn read_ahead(txn: &Txn<'_>, entry: &Entry) {
         || items.clone().flat_map(|item| item.requests.iter().map(|it| (item.db, &it.args)));
     let count = requests().map(|(_, request)| request.len()).sum();
     txn.read_ahead(count, requests().flat_map(|(db, request)| commands::lookups(db, request)));
+}
+
+/// Has the processor fetch the rows that the next items are likely to change.
+fn prefetch(txn: &mut Txn<'_>, items: &[Item]) {
+    let [first, _, ..] = items else { return };
+    txn.select(first.db);
+    let requests = items.iter().take(PREFETCHED_MAX).flat_map(|item| &item.requests);
+    txn.view().prefetch(requests.filter_map(|request| commands::likely_key(&request.args)));
 }
 
 /// Replies one after the other, as nodes exchange and keep them.

@@ -16,7 +16,7 @@ use bytes::{Bytes, BytesMut};
 use proto::log::v1::Item;
 use raft::ReadError;
 use resp::{Protocol, Reply, ReplyError, ReplyWriter};
-use storage::{Lookups, Misses, View};
+use storage::{Lookups, Misses, PREFETCHED_MAX, View};
 
 use super::events::{publish_misses, wants_misses};
 use super::long_reads::{self, Outlet};
@@ -332,6 +332,11 @@ fn look(server: &Server, looks: &mut Looks<'_>, queries: &[Query], protocol: Pro
         for query in queries {
             if query.db != view.db() {
                 view.select(query.db);
+            }
+            if let rest @ [_, _, ..] = &queries[replies.len()..]
+                && replies.len() % PREFETCHED_MAX == 0
+            {
+                view.prefetch(rest.iter().filter_map(|query| commands::likely_key(&query.request)));
             }
             view.set_caller(query.caller.clone());
             view.set_author(query.author);

@@ -9,17 +9,16 @@
 //! * The bytes of all rows never exceed the budget.
 
 use bytes::Bytes;
-use hashbrown::HashTable;
-use hashbrown::hash_table::Entry as Place;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::layout::{RowKey, key_in, space_in};
 use crate::row::{Column, Row, hash};
+use crate::slots::{Slot, Slots};
 use crate::store::Store;
 
 const PARTS: usize = 64;
 /// A row was used this often, or more, since the hand last came by.
-const USES_MAX: u8 = 3;
+const USES_MAX: u32 = 3;
 /// No row takes more than this part of a part's budget.
 const ROW_SHARE: usize = 4;
 
@@ -37,29 +36,47 @@ impl Owner {
         self.0 >> 2
     }
 
-    /// Spreads the rows of different owners apart.
-    fn mix(self, hash: u64) -> u64 {
-        (hash ^ u64::from(self.0)).wrapping_mul(0x9e37_79b9_7f4a_7c15)
+    fn column(self) -> Column {
+        Column::ALL[self.0 as usize % 4]
     }
 }
 
+/// Two words, so that four lie in a line of the processor's cache.
+#[derive(Clone)]
 struct Cached {
-    hash: u64,
     row: Row,
-    owner: Owner,
-    uses: u8,
+    hash: u32,
+    /// The uses are the two lowest bits.
+    owner_and_uses: u32,
 }
 
 impl Cached {
-    /// As far as that is known without a look at the row, which lies elsewhere in memory.
-    fn may_be(&self, owner: Owner, hash: u64) -> bool {
-        self.hash == hash && self.owner == owner
+    fn owner(&self) -> Owner {
+        Owner(self.owner_and_uses >> 2)
+    }
+
+    fn uses(&self) -> u32 {
+        self.owner_and_uses & USES_MAX
+    }
+
+    fn is(&self, owner: Owner, row_key: &[u8]) -> bool {
+        self.owner() == owner && self.row.is_wanted(owner.column(), row_key)
+    }
+}
+
+impl Slot for Cached {
+    fn hash(&self) -> u64 {
+        self.hash.into()
+    }
+
+    fn row(&self) -> &Row {
+        &self.row
     }
 }
 
 #[derive(Default)]
 struct Part {
-    rows: HashTable<Cached>,
+    rows: Slots<Cached>,
     bytes: usize,
     hand: usize,
     hits: u64,
@@ -71,6 +88,8 @@ struct Part {
 pub(crate) struct Cache {
     parts: Vec<Mutex<Part>>,
     part_bytes_max: usize,
+    /// Random and odd, so that no client can choose keys of one part.
+    spread: u64,
 }
 
 /// What the cache has done so far.
@@ -92,7 +111,7 @@ impl Cache {
     /// A cache that never holds more than `bytes_max`.
     pub fn new(bytes_max: usize) -> Self {
         let parts = (0..PARTS).map(|_| Mutex::default()).collect();
-        Self { parts, part_bytes_max: bytes_max / PARTS }
+        Self { parts, part_bytes_max: bytes_max / PARTS, spread: rand::random::<u64>() | 1 }
     }
 
     /// How many bytes it may hold.
@@ -102,15 +121,12 @@ impl Cache {
 
     /// The row under a key, if it is here.
     pub fn get(&self, owner: Owner, hash: u64, row_key: &[u8]) -> Option<Row> {
-        let hash = owner.mix(hash);
-        let mut part = self.part(hash);
-        let found = part
-            .rows
-            .find_mut(hash, |cached| cached.may_be(owner, hash) && cached.row.key() == row_key)
-            .map(|cached| {
-                cached.uses = (cached.uses + 1).min(USES_MAX);
-                cached.row.clone()
-            });
+        let (mut part, hash) = self.part(owner, hash);
+        let at = part.rows.place(hash.into(), |cached| cached.is(owner, row_key));
+        let found = part.rows.at(at).map(|cached| {
+            cached.owner_and_uses += u32::from(cached.uses() < USES_MAX);
+            cached.row.clone()
+        });
         match found {
             Some(_) => part.hits += 1,
             None => part.misses += 1,
@@ -120,19 +136,27 @@ impl Cache {
 
     /// As [`Cache::get`], without counting as a use.
     pub fn peek(&self, owner: Owner, hash: u64, row_key: &[u8]) -> Option<Row> {
-        let hash = owner.mix(hash);
-        let part = self.part(hash);
-        let is_it = |cached: &Cached| cached.may_be(owner, hash) && cached.row.key() == row_key;
-        part.rows.find(hash, is_it).map(|cached| cached.row.clone())
+        let (part, hash) = self.part(owner, hash);
+        part.rows.get(hash.into(), |cached| cached.is(owner, row_key)).map(|it| it.row.clone())
+    }
+
+    /// Has the processor fetch the place where a row is looked for.
+    pub fn prefetch(&self, owner: Owner, hash: u64) {
+        let (part, hash) = self.part(owner, hash);
+        part.rows.prefetch(hash.into());
+    }
+
+    /// The same of so many bytes of the row that this place names.
+    pub fn prefetch_row(&self, owner: Owner, hash: u64, bytes: usize) {
+        let (part, hash) = self.part(owner, hash);
+        part.rows.get(hash.into(), |_| true).inspect(|cached| cached.row.prefetch(bytes));
     }
 
     /// Makes the cache agree with RocksDB, which now holds `row`, or nothing under its key.
     pub fn put(&self, owner: Owner, hash: u64, row: &Row) {
-        let hash = owner.mix(hash);
-        let charge = row.charge();
-        let fits = row.is_present() && charge <= self.part_bytes_max / ROW_SHARE;
+        let fits = row.is_present() && row.charge() <= self.part_bytes_max / ROW_SHARE;
         let old = {
-            let mut part = self.part(hash);
+            let (mut part, hash) = self.part(owner, hash);
             let old = if fits { part.put(owner, hash, row) } else { part.remove(owner, hash, row) };
             part.make_room(self.part_bytes_max);
             old
@@ -146,7 +170,7 @@ impl Cache {
             let mut part = part.lock();
             let Part { rows, bytes, .. } = &mut *part;
             rows.retain(|cached| {
-                let stays = cached.owner.store() != store;
+                let stays = cached.owner().store() != store;
                 *bytes -= if stays { 0 } else { cached.row.charge() };
                 stays
             });
@@ -167,8 +191,11 @@ impl Cache {
         stats
     }
 
-    fn part(&self, hash: u64) -> parking_lot::MutexGuard<'_, Part> {
-        self.parts[(hash >> 40) as usize % PARTS].lock()
+    /// The part for a row, and its hash there.
+    #[inline]
+    fn part(&self, owner: Owner, hash: u64) -> (MutexGuard<'_, Part>, u32) {
+        let mixed = (hash ^ u64::from(owner.0)).wrapping_mul(self.spread);
+        (self.parts[(mixed >> 58) as usize % PARTS].lock(), (mixed >> 26) as u32)
     }
 }
 
@@ -196,37 +223,36 @@ impl Store {
     /// Some key of a database whose row is in the cache.
     pub fn cached_key(&self, db: u32, seed: usize) -> Option<Bytes> {
         let (space, owner) = (self.view(db, 0).space()?, Owner::new(self.core.id, Column::Meta));
-        let is_key = |it: &&Cached| it.owner == owner && space_in(it.row.key()) == space;
+        let is_key = |it: &&Cached| it.owner() == owner && space_in(it.row.key()) == space;
         self.core.cache.parts.iter().cycle().skip(seed % PARTS).take(PARTS).find_map(|part| {
             let part = part.lock();
             let first = seed / PARTS % part.rows.len().max(1);
-            let found = part.rows.iter().skip(first).chain(&part.rows).find(is_key)?;
+            let found = part.rows.iter().skip(first).chain(part.rows.iter()).find(is_key)?;
             Some(Bytes::copy_from_slice(key_in(found.row.key())))
         })
     }
 }
 
 impl Part {
-    fn put(&mut self, owner: Owner, hash: u64, row: &Row) -> Option<Row> {
+    fn put(&mut self, owner: Owner, hash: u32, row: &Row) -> Option<Row> {
         self.bytes += row.charge();
-        let is_same = |cached: &Cached| cached.may_be(owner, hash) && cached.row == *row;
-        match self.rows.entry(hash, is_same, |cached| cached.hash) {
-            Place::Occupied(mut place) => {
-                let old = std::mem::replace(&mut place.get_mut().row, row.clone());
-                self.bytes -= old.charge();
-                Some(old)
-            }
-            Place::Vacant(place) => {
-                // Used once, or the hand might take it next: a drain compares a page with what was read.
-                place.insert(Cached { hash, row: row.clone(), owner, uses: 1 });
-                None
-            }
+        let is_same = |cached: &Cached| cached.owner() == owner && cached.row == *row;
+        if let Some(cached) = self.rows.at(self.rows.place(hash.into(), is_same)) {
+            self.bytes -= cached.row.charge();
+            return Some(std::mem::replace(&mut cached.row, row.clone()));
         }
+        // Used once, or the hand might take it next: a drain compares a page with what was read.
+        let new = Cached { row: row.clone(), hash, owner_and_uses: owner.0 << 2 | 1 };
+        self.rows.put(new, |_, _| false).map(|old| old.row)
     }
 
-    fn remove(&mut self, owner: Owner, hash: u64, row: &Row) -> Option<Row> {
-        let is_same = |cached: &Cached| cached.may_be(owner, hash) && cached.row == *row;
-        let (removed, _) = self.rows.find_entry(hash, is_same).ok()?.remove();
+    fn remove(&mut self, owner: Owner, hash: u32, row: &Row) -> Option<Row> {
+        let at = self.rows.place(hash.into(), |cached| cached.is(owner, row.key()));
+        self.remove_at(at)
+    }
+
+    fn remove_at(&mut self, at: usize) -> Option<Row> {
+        let removed = self.rows.remove(at)?;
         self.bytes -= removed.row.charge();
         Some(removed.row)
     }
@@ -234,17 +260,17 @@ impl Part {
     /// Moves the hand on until the rows fit.
     fn make_room(&mut self, bytes_max: usize) {
         while self.bytes > bytes_max {
-            let buckets = self.rows.num_buckets();
-            self.hand = if self.hand + 1 < buckets { self.hand + 1 } else { 0 };
-            if let Ok(mut place) = self.rows.get_bucket_entry(self.hand) {
-                if place.get().uses > 0 {
-                    place.get_mut().uses -= 1;
-                } else {
-                    let (evicted, _) = place.remove();
-                    self.bytes -= evicted.row.charge();
+            match self.rows.at(self.hand) {
+                Some(cached) if cached.uses() == 0 => {
+                    self.remove_at(self.hand);
                     self.evicted += 1;
+                    // Another one may have moved up.
+                    continue;
                 }
+                Some(cached) => cached.owner_and_uses -= 1,
+                None => {}
             }
+            self.hand = self.rows.after(self.hand);
         }
     }
 }

@@ -74,7 +74,7 @@ impl Published {
     pub fn dirty(&self, column: Column, hash: u64, key: &[u8]) -> Option<&Row> {
         // An emptied table keeps its room, in which a look costs a cache miss.
         let mut layers = self.layers().filter(|dirty| dirty.rows > 0);
-        layers.find_map(|dirty| dirty.table(column).get(hash, key))
+        layers.find_map(|dirty| dirty.get(column, hash, key))
     }
 }
 

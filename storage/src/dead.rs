@@ -68,7 +68,7 @@ impl Core {
     pub fn has_died_in(&self, dirty: &Dirty, row: &Row) -> bool {
         let home = row.key().first_chunk().filter(|_| self.dead_values.pending.load(Relaxed) > 0);
         let death = home.map(|home| Home::of(home).death());
-        death.is_some_and(|key| dirty.system.get(hash(&key), &key).is_some())
+        death.is_some_and(|key| dirty.get(Column::System, hash(&key), &key).is_some())
     }
 
     /// Deletes the rows of all values that are dead in RocksDB, or of some if it `must_stop`.

@@ -11,22 +11,26 @@ use std::time::Duration;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use rocksdb::WriteBatch;
 
+use crate::PREFETCHED_MAX;
+use crate::cache::Owner;
 use crate::collect::Collector;
-use crate::collections;
+use crate::collections::{self, PAGE_BYTES};
 use crate::core::{Core, Counters, Frozen};
 use crate::error::Result;
 use crate::layout::{ROOT_KEY, space_in};
 use crate::options::Options;
+use crate::prefetch::ROW_BYTES;
 use crate::row::{Column, Row};
 use crate::table::{Dirty, PARTS, Table};
-
-const COLUMNS: [Column; 4] = [Column::Meta, Column::Chunks, Column::Pages, Column::System];
 
 /// After this time the drain thread looks for garbage although nobody has written.
 const LOOK_AFTER: Duration = Duration::from_secs(30);
 
 /// The same while it learns which keys there are.
 const LEARN_AFTER: Duration = Duration::from_millis(10);
+
+/// See [`head`].
+type Head = [u64; 3];
 
 /// Why the drain thread should wake, and whom it should tell.
 #[derive(Default)]
@@ -201,7 +205,7 @@ impl Core {
     fn batch(&self, frozen: &Frozen) -> WriteBatch {
         let Frozen { dirty, root, applied } = frozen;
         let mut batch = WriteBatch::with_capacity_bytes(dirty.bytes);
-        for column in COLUMNS {
+        for column in Column::ALL {
             self.put_table(&mut batch, column, dirty.table(column), |row| {
                 self.is_live(frozen, column, row)
             });
@@ -241,7 +245,11 @@ impl Core {
             rows.clear();
             rows.extend(table.part(part).map(|(hash, row)| (head(row.key()), row, *hash)));
             rows.sort_unstable();
-            for (_, row, hash) in rows.iter().filter(|(_, row, _)| is_live(row)) {
+            for (at, (_, row, hash)) in rows.iter().enumerate() {
+                self.prefetch_next(column, &rows[at..]);
+                if !is_live(row) {
+                    continue;
+                }
                 if !row.is_present() {
                     batch.delete_cf(family, row.key());
                     self.deleted.add(column, 1);
@@ -254,26 +262,43 @@ impl Core {
         }
     }
 
+    /// Has the processor fetch what a drain comes to next: a row, and of a page what it was before, which takes two steps.
+    fn prefetch_next(&self, column: Column, rows: &[(Head, &Row, u64)]) {
+        let owner = Owner::new(self.id, column);
+        match (column, rows) {
+            (Column::Pages, [_, (_, next, hash), (.., later), ..]) => {
+                next.prefetch(PAGE_BYTES);
+                self.cache.prefetch_row(owner, *hash, PAGE_BYTES);
+                self.cache.prefetch(owner, *later);
+            }
+            (_, [_, _, _, _, (_, later, _), ..]) => later.prefetch(ROW_BYTES),
+            _ => {}
+        }
+    }
+
     /// How a page has changed since the last drain, if that takes fewer bytes than the page. The cache
     /// still holds what RocksDB has, or nothing.
     fn edits_of(&self, column: Column, hash: u64, row: &Row) -> Option<Vec<u8>> {
         let written = (column == Column::Pages).then(|| self.cached(column, hash, row.key()))??;
-        [&written, row].into_iter().for_each(collections::prefetch_page);
         collections::edits(written.value(), row.value())
     }
 
     fn settle_all(&self, frozen: &Frozen) {
-        for column in COLUMNS {
-            let rows = (0..PARTS).flat_map(|part| frozen.dirty.table(column).part(part));
-            for (hash, row) in rows.filter(|(_, row)| self.is_live(frozen, column, row)) {
-                self.settle(column, *hash, row);
+        for column in Column::ALL {
+            let rows = || (0..PARTS).flat_map(|part| frozen.dirty.table(column).part(part));
+            let (owner, mut later) = (Owner::new(self.id, column), rows().skip(PREFETCHED_MAX));
+            for (hash, row) in rows() {
+                later.next().inspect(|(hash, _)| self.cache.prefetch(owner, *hash));
+                if self.is_live(frozen, column, row) {
+                    self.settle(column, *hash, row);
+                }
             }
         }
     }
 }
 
 /// The beginning of a key as numbers, so that most comparisons of a sort touch no row. Of a page that is all.
-fn head(key: &[u8]) -> [u64; 3] {
+fn head(key: &[u8]) -> Head {
     let mut bytes = [[0; 8]; 3];
     let len = key.len().min(size_of_val(&bytes));
     bytes.as_flattened_mut()[..len].copy_from_slice(&key[..len]);

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use crate::core::Core;
 use crate::error::Result;
 use crate::layout::space_in;
-use crate::row::{Column, hash};
+use crate::row::{Column, hash, prefetch};
 
 /// With so many keys a word, one in 200 that are absent is taken for another.
 const KEYS_A_WORD: usize = 4;
@@ -52,6 +52,12 @@ impl Filter {
     pub fn lacks(&self, hash: u64) -> bool {
         let (at, bits) = self.place(hash);
         self.is_complete && self.words.get(at).is_some_and(|word| word & bits != bits)
+    }
+
+    /// Has the processor fetch what tells that.
+    #[inline]
+    pub fn prefetch(&self, hash: u64) {
+        prefetch(self.words.as_ptr().wrapping_add(self.place(hash).0));
     }
 
     /// Whether it is full, and mostly of keys that are gone.

@@ -34,7 +34,7 @@ pub(crate) const DEAD_TAG: u8 = b'd';
 pub(crate) const KEYSPACE_TAG: u8 = b'k';
 
 /// Bytes of a row key that fit without an allocation.
-const SHORT: usize = 119;
+const SHORT: usize = 63;
 
 /// Where the rows of one large value are in `chunks` or `pages`: under the slot and the space in which it was
 /// born, whatever key it has now.

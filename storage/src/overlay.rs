@@ -6,8 +6,10 @@
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry as Place;
 
+use crate::PREFETCHED_MAX;
 use crate::core::Published;
 use crate::row::{Column, Row, hash};
+use crate::table::part_of;
 
 /// An empty overlay does not keep room for more changes than this.
 const ROOM_MAX: usize = 8192;
@@ -146,7 +148,12 @@ impl Overlay {
     /// Moves all changes into dirty rows; the rows they replace stay here until the next clear,
     /// so that no lock is held while they are freed.
     pub fn publish(&mut self, published: &mut Published) {
-        for Change { column, hash, row, .. } in self.changes.drain(..) {
+        let mut changes = self.changes.drain(..);
+        while let Some(Change { column, hash, row, .. }) = changes.next() {
+            if let Some(later) = changes.as_slice().get(PREFETCHED_MAX) {
+                let part = part_of(later.row.key());
+                published.active.table(later.column).prefetch(later.hash, part);
+            }
             if column == Column::Meta && row.is_present() {
                 published.filter.add(hash);
             }

@@ -10,6 +10,8 @@ use bytes::Bytes;
 use triomphe::{Arc, ThinArc};
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::collections::PAGE_BYTES;
+
 /// From this length on, a value is handed out as a reference into its row; a shorter one is
 /// cheaper to copy, and then does not keep the row in memory.
 const SHARED_BYTES_MIN: usize = 2048;
@@ -28,6 +30,11 @@ pub(crate) enum Column {
     Pages,
     /// The store's and the keyspace's own rows.
     System,
+}
+
+impl Column {
+    /// All there are.
+    pub const ALL: [Self; 4] = [Self::Meta, Self::Chunks, Self::Pages, Self::System];
 }
 
 /// A row, or the knowledge that there is none. One pointer, so that tables of rows are small.
@@ -82,6 +89,20 @@ impl Row {
         &self.0.slice[self.key_len()..]
     }
 
+    /// Whether it has the key that is looked for, as its hash has suggested. A search of a page would wait for one part
+    /// of it after the other, so all of it is asked for: the first half, which nearly all have, before its length is known.
+    #[inline]
+    pub fn is_wanted(&self, column: Column, key: &[u8]) -> bool {
+        if column == Column::Pages {
+            self.prefetch(PAGE_BYTES / 2);
+            self.prefetch_part(
+                PAGE_BYTES / 2 + LINE_BYTES,
+                self.0.slice.len().min(PAGE_BYTES) + LINE_BYTES,
+            );
+        }
+        self.key() == key
+    }
+
     fn key_len(&self) -> usize {
         self.0.header.header.key_len as usize
     }
@@ -101,9 +122,13 @@ impl Row {
     /// Has the processor fetch about so many bytes of it, which may be more than it has.
     #[inline]
     pub fn prefetch(&self, bytes: usize) {
-        let begin = self.0.heap_ptr();
-        (0..=bytes / LINE_BYTES)
-            .for_each(|line| prefetch(begin.wrapping_byte_add(line * LINE_BYTES)));
+        self.prefetch_part(0, bytes);
+    }
+
+    #[inline]
+    fn prefetch_part(&self, from: usize, to: usize) {
+        let lines = from / LINE_BYTES..to / LINE_BYTES + 1;
+        lines.for_each(|line| prefetch(self.0.heap_ptr().wrapping_byte_add(line * LINE_BYTES)));
     }
 
     /// The value from `offset` on, copied if short.
@@ -171,6 +196,7 @@ impl AsRef<[u8]> for Shared {
 }
 
 /// Hash of a row key, for every table in memory.
+#[inline]
 pub(crate) fn hash(row_key: &[u8]) -> u64 {
     xxh3_64(row_key)
 }

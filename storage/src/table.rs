@@ -10,7 +10,8 @@
 use std::collections::BTreeSet;
 
 use crate::layout::EXPIRY_TAG;
-use crate::row::{Column, LINE_BYTES, Row, prefetch};
+use crate::row::{Column, Row};
+use crate::slots::Slots;
 
 /// Parts of a table.
 pub(crate) const PARTS: usize = 64;
@@ -20,112 +21,48 @@ pub(crate) fn part_of(row_key: &[u8]) -> usize {
     usize::from(row_key[0]) % PARTS
 }
 
-/// Whoever goes through a part has the row fetched that is so many slots ahead.
-const SLOTS_AHEAD: usize = 16;
-
-/// Rows with their hashes, by linear probing; none is ever removed. Unlike with a library's table, a lookup
-/// goes to one place in memory, which is known ahead.
-struct Part {
-    /// At most half of them are taken.
-    slots: Vec<Option<(u64, Row)>>,
-    len: usize,
-    /// Random and odd, so that no client can choose keys whose slots are neighbours.
-    spread: u64,
-}
-
-impl Part {
-    fn new() -> Self {
-        Self { slots: vec![None; 4], len: 0, spread: rand::random::<u64>() | 1 }
-    }
-
-    fn first_slot(&self, hash: u64) -> usize {
-        ((u128::from(hash.wrapping_mul(self.spread)) * self.slots.len() as u128) >> 64) as usize
-    }
-
-    /// Where a row is, or would be.
-    #[inline]
-    fn slot(&self, hash: u64, is_it: impl Fn(&Row) -> bool) -> usize {
-        let mut at = self.first_slot(hash);
-        while self.slots[at].as_ref().is_some_and(|(its, row)| *its != hash || !is_it(row)) {
-            at = if at + 1 == self.slots.len() { 0 } else { at + 1 };
-        }
-        at
-    }
-
-    fn put(&mut self, hash: u64, row: Row) -> Option<Row> {
-        if 2 * self.len >= self.slots.len() {
-            self.grow();
-        }
-        let at = self.slot(hash, |other| *other == row);
-        let old = self.slots[at].replace((hash, row));
-        self.len += usize::from(old.is_none());
-        old.map(|(_, row)| row)
-    }
-
-    fn grow(&mut self) {
-        let larger = vec![None; 2 * self.slots.len()];
-        for (hash, row) in std::mem::replace(&mut self.slots, larger).into_iter().flatten() {
-            let at = self.slot(hash, |_| false);
-            self.slots[at] = Some((hash, row));
-        }
-    }
-
-    fn rows(&self) -> impl Iterator<Item = &(u64, Row)> {
-        let rows = self.slots.iter().enumerate().filter_map(|(at, slot)| {
-            if let Some(Some((_, later))) = self.slots.get(at + SLOTS_AHEAD) {
-                later.prefetch(LINE_BYTES);
-            }
-            slot.as_ref()
-        });
-        rows.take(self.len)
-    }
-
-    /// Forgets all rows, keeps the room for as many.
-    fn clear(&mut self) {
-        match std::mem::take(&mut self.len) < self.slots.len() / 8 {
-            true => *self = Self::new(),
-            false => self.slots.fill(None),
-        }
-    }
-}
-
 /// Rows by key.
 #[derive(Default)]
 pub(crate) struct Table {
-    parts: Vec<Part>,
+    parts: Vec<Slots<(u64, Row)>>,
 }
 
 impl Table {
     /// The row under a key; an absent row means that there is none in RocksDB's place.
     #[inline]
-    pub fn get(&self, hash: u64, row_key: &[u8]) -> Option<&Row> {
+    pub fn get(&self, column: Column, hash: u64, row_key: &[u8]) -> Option<&Row> {
         let part = self.parts.get(part_of(row_key))?;
-        part.slots[part.slot(hash, |row| row.key() == row_key)].as_ref().map(|(_, row)| row)
+        part.get(hash, |(_, row)| row.is_wanted(column, row_key)).map(|(_, row)| row)
+    }
+
+    /// Some row of this hash, without a look at it.
+    #[inline]
+    pub fn guess(&self, hash: u64, part: usize) -> Option<&Row> {
+        self.parts.get(part)?.get(hash, |_| true).map(|(_, row)| row)
     }
 
     /// Has the processor fetch the place where that is.
     #[inline]
-    pub fn prefetch(&self, hash: u64, row_key: &[u8]) {
-        if let Some(part) = self.parts.get(part_of(row_key)) {
-            prefetch(&part.slots[part.first_slot(hash)]);
-        }
+    pub fn prefetch(&self, hash: u64, part: usize) {
+        self.parts.get(part).inspect(|part| part.prefetch(hash));
     }
 
     /// Puts a row in place of the one with its key, and returns that one.
     pub fn put(&mut self, hash: u64, row: Row) -> Option<Row> {
         if self.parts.is_empty() {
-            self.parts.resize_with(PARTS, Part::new);
+            self.parts.resize_with(PARTS, Slots::default);
         }
-        self.parts[part_of(row.key())].put(hash, row)
+        let old = self.parts[part_of(row.key())].put((hash, row), |old, new| old.1 == new.1);
+        old.map(|(_, row)| row)
     }
 
     /// The rows of one part, in no order.
     pub fn part(&self, part: usize) -> impl Iterator<Item = &(u64, Row)> {
-        self.parts.get(part).into_iter().flat_map(Part::rows)
+        self.parts.get(part).into_iter().flat_map(Slots::iter)
     }
 
     fn clear(&mut self) {
-        self.parts.iter_mut().for_each(Part::clear);
+        self.parts.iter_mut().for_each(Slots::clear);
     }
 }
 
@@ -157,6 +94,12 @@ impl Dirty {
             Column::Pages => &self.pages,
             Column::System => &self.system,
         }
+    }
+
+    /// See [`Table::get`].
+    #[inline]
+    pub fn get(&self, column: Column, hash: u64, row_key: &[u8]) -> Option<&Row> {
+        self.table(column).get(column, hash, row_key)
     }
 
     /// Puts a row, and returns the one it replaces, for the caller to drop when it holds no lock.
@@ -210,7 +153,11 @@ mod tests {
         let mut table = Table::default();
         let keys = || (0..500_u64).map(|number| (number % 7, number.to_be_bytes()));
         assert!(keys().all(|(hash, key)| table.put(hash, Row::of(&key, &key)).is_none()));
-        assert!(keys().all(|(hash, key)| table.get(hash, &key).map(Row::value) == Some(&key)));
+        assert!(
+            keys().all(
+                |(hash, key)| table.get(Column::Meta, hash, &key).map(Row::value) == Some(&key)
+            )
+        );
         assert_eq!(table.part(0).count(), 500);
     }
 
@@ -223,9 +170,9 @@ mod tests {
         let old = dirty.put(Column::Meta, hash(key), Row::absent(key)).expect("was there");
         assert_eq!(old.value(), b"one");
         assert_eq!((dirty.rows, dirty.bytes), (1, bytes - 3));
-        assert!(!dirty.meta.get(hash(key), key).expect("still there").is_present());
-        assert!(dirty.chunks.get(hash(key), key).is_none());
+        assert!(!dirty.get(Column::Meta, hash(key), key).expect("still there").is_present());
+        assert!(dirty.get(Column::Chunks, hash(key), key).is_none());
         dirty.clear();
-        assert!(dirty.is_empty() && dirty.meta.get(hash(key), key).is_none());
+        assert!(dirty.is_empty() && dirty.get(Column::Meta, hash(key), key).is_none());
     }
 }

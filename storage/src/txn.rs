@@ -353,7 +353,6 @@ impl<'s> Txn<'s> {
         let meta = RowKey::meta(space, key);
         let hash = hash(meta.bytes());
         self.core.usage.prefetch(hash);
-        self.published.layers().for_each(|dirty| dirty.meta.prefetch(hash, meta.bytes()));
         self.steps.pay_for(|| RowId::Key(hash))?;
         let old = match self.row(Column::Meta, hash, meta.bytes())? {
             Some(row) => Some(Entry::decode(row.value()).map(|entry| (row, entry))?),

@@ -412,7 +412,7 @@ impl<'a> View<'a> {
         !matches!(self.source, Source::Txn(_))
     }
 
-    fn layers(&self) -> (Option<&Overlay>, &Published) {
+    pub(crate) fn layers(&self) -> (Option<&Overlay>, &Published) {
         match &self.source {
             Source::Published(published) => (None, published),
             Source::Snapshot(snapshot) => (None, &snapshot.published),

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use resp::{Reply, ReplyError, ReplyWriter};
-use storage::{Txn, View};
+use storage::{PREFETCHED_MAX, Txn, View};
 
 use super::range::give_string;
 use crate::commands::{Args, Parse, Read, Result, Write};
@@ -18,10 +18,17 @@ impl Parse for MGet {
     }
 }
 
+impl MGet {
+    fn prefetched_keys(&self, view: &View<'_>) -> impl Iterator<Item = &Bytes> {
+        let some = self.keys.chunks(PREFETCHED_MAX);
+        some.inspect(|keys| view.prefetch(keys.iter().map(Bytes::as_ref))).flatten()
+    }
+}
+
 impl Read for MGet {
     fn read(&self, view: &View<'_>) -> Result<Reply> {
         let mut values = Vec::with_capacity(self.keys.len());
-        for key in &self.keys {
+        for key in self.prefetched_keys(view) {
             values.push(Reply::bulk_or_null(if_string(view.string(key))?));
         }
         Ok(Reply::Array(values))
@@ -29,7 +36,7 @@ impl Read for MGet {
 
     fn give(&self, view: &View<'_>, out: &mut ReplyWriter<'_>) -> Result<()> {
         out.array(self.keys.len());
-        for key in &self.keys {
+        for key in self.prefetched_keys(view) {
             give_string(if_string(view.long_string(key))?.as_ref(), out)?;
             if !out.is_wanted() {
                 break;
@@ -98,8 +105,9 @@ pub(in crate::commands) fn pairs(args: &mut Args<'_>) -> Result<Vec<(Bytes, Byte
 
 /// In order: of a key given twice, the last value stays.
 fn set_all(txn: &mut Txn<'_>, pairs: &[(Bytes, Bytes)]) -> Result<()> {
-    for (key, value) in pairs {
-        txn.set_string(key, value, None)?;
+    for pairs in pairs.chunks(PREFETCHED_MAX) {
+        txn.view().prefetch(pairs.iter().map(|(key, _)| &key[..]));
+        pairs.iter().try_for_each(|(key, value)| txn.set_string(key, value, None))?;
     }
     Ok(())
 }

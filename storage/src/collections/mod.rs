@@ -43,6 +43,7 @@ pub(crate) use collection::Collection;
 pub(crate) use edits::{edits, join_edits, merge};
 pub use hash::{Hash, HashMut};
 pub use list::{List, ListMut};
+pub(crate) use page::PAGE_BYTES;
 pub use set::{Set, SetMut};
 pub use sorted_set::{SortedSet, SortedSetMut};
 pub use stream::{Consumer, Fields, Group, Pending, Stream, StreamFacts, StreamId, StreamMut};
@@ -83,7 +84,6 @@ pub(crate) fn whole_page(row: Option<Row>, steps: &Steps, home: &Home, id: u64) 
     let missing = || format!("page {id} of generation {} is missing", home.generation);
     let row = row.filter(|row| !row.value().is_empty());
     let row = row.ok_or_else(|| damaged("collection", missing()))?;
-    prefetch_page(&row);
     steps.pay_for(|| RowId::Page(home.generation, id))?;
     steps.hold(row.value().len().saturating_sub(page::PAGE_BYTES) as u64)?;
     Ok(row)
@@ -96,10 +96,4 @@ pub(crate) fn pages_of_short_stream(row: &Row, entry: &Entry) -> Option<Range<u6
     let stream =
         (entry.header.kind == Kind::Stream).then(|| Collection::decode(row, entry))?.ok()?;
     (stream.next_page <= PAGES_MAX).then_some(0..stream.next_page)
-}
-
-/// A search of a page would wait for one part of it after the other.
-#[inline]
-pub(crate) fn prefetch_page(row: &Row) {
-    row.prefetch(row.value().len().min(page::PAGE_BYTES));
 }
