@@ -55,6 +55,8 @@ pub(crate) struct Published {
     pub applied: Option<Bytes>,
     /// The root or the applied record changed since the last drain began.
     pub is_root_dirty: bool,
+    /// How often frozen rows were let go.
+    pub drains: u64,
     /// Which keys there may be.
     pub filter: Filter,
 }

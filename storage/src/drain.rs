@@ -198,7 +198,9 @@ impl Core {
     /// Ends the hiding of what RocksDB and the cache now hold as well.
     fn let_go(&self) {
         let _no_transaction = self.writer.lock();
-        self.published.write().frozen = None;
+        let mut published = self.published.write();
+        published.frozen = None;
+        published.drains += 1;
     }
 
     /// All of the frozen rows, in order, and the root row that belongs to them.

@@ -37,6 +37,7 @@ mod digest;
 mod drain;
 mod error;
 mod expiry;
+mod fetch;
 mod filter;
 mod garbage;
 mod header;

@@ -130,6 +130,16 @@ impl Rocks {
         Ok(self.db.get_pinned_cf_opt(self.family(column), key, &self.reads)?)
     }
 
+    /// The values of several rows, whose keys are in order.
+    pub fn get_all(
+        &self,
+        column: Column,
+        keys: &[&[u8]],
+    ) -> impl Iterator<Item = Result<Option<DBPinnableSlice<'_>>>> {
+        let values = self.db.batched_multi_get_cf_opt(self.family(column), keys, true, &self.reads);
+        values.into_iter().map(|value| Ok(value?))
+    }
+
     /// The value of a row, if no file has to be read to tell it.
     pub fn look_for(&self, column: Column, key: &[u8]) -> Result<Looked<'_>> {
         match self.db.get_pinned_cf_opt(self.family(column), key, &self.looks) {

@@ -13,12 +13,9 @@ use crate::Millis;
 use crate::core::{Core, Counters};
 use crate::error::{Fault, Result};
 use crate::expiry::raise_floor;
-use crate::layout::RowKey;
 use crate::limits::Limits;
 use crate::options::{Options, Shared};
 use crate::rocks::Rocks;
-use crate::row::Column;
-use crate::steps::RowInFile;
 use crate::touched::Touched;
 use crate::txn::Txn;
 use crate::view::View;
@@ -80,20 +77,6 @@ impl Store {
     /// The committed state of a database, for a reader whose clock shows `clock`.
     pub fn view(&self, db: u32, clock: Millis) -> View<'_> {
         View::published(&self.core, db, clock)
-    }
-
-    /// Reads from their files a row and those of some keys, so that they are in memory for whoever looks for
-    /// them next.
-    pub fn fetch(&self, row: &RowInFile, db: u32, keys: &[Bytes]) -> Result<()> {
-        // Not into the cache of rows: a drain may be writing newer ones.
-        let fetch = |column, key: &[u8]| self.core.rocks.get(column, key).map(drop);
-        fetch(row.column, &row.key)?;
-        let Some(space) = self.core.read().root.space(db).map(|space| space.id) else {
-            return Ok(());
-        };
-        let rows = keys.iter().map(|key| RowKey::meta(space, key));
-        let mut others = rows.filter(|other| other.bytes() != &*row.key);
-        others.try_for_each(|other| fetch(Column::Meta, other.bytes()))
     }
 
     /// Begins a transaction; waits for the one that is open, if any.
