@@ -136,7 +136,7 @@ pub(crate) struct Applier<S> {
 
 /// What took longer than this the last time is left to the thread: meanwhile that of consensus, which also serves
 /// clients there, reads what comes next.
-const IN_PLACE_MAX: Duration = Duration::from_micros(250);
+const IN_PLACE_MAX: Duration = Duration::from_micros(200);
 
 impl<S: StateMachine> Applier<S> {
     fn serve(&mut self, job: Job<S>) -> io::Result<()> {

@@ -49,7 +49,7 @@ pub use service::ForwardStream;
 const CLOSED: &str = "CLUSTERDOWN this node is about to follow another one; nothing was written";
 
 /// So many commands are worth an entry of their own: while they are logged and applied, the next ones are read.
-const ENOUGH_COMMANDS: usize = 384;
+const ENOUGH_COMMANDS: usize = 192;
 
 /// Limits of the writes that wait on this node.
 #[derive(Debug, Clone, Copy)]
