@@ -318,31 +318,32 @@ memory() { awk '/VmRSS/ { printf "%.1f\n", $2 / 1024 }' "/proc/${pids[talus0]}/s
 all=(set-50 set-1 set-50x16 set-50x16-memory get-50 get-50x16 set-3 set-3x16 get-3
   writes-50 writes-50x16 reads-50 reads-50x16 pop-and-count
   large-hash large-list large-set large-sorted-set random-hset random-zadd cold-get cold-set cold-sort disk-after-delete
-  tail-get tail-set beside-keys-get beside-keys-set restart memory-idle memory-writes memory-limit
+  cold-get-50x16 tail-get tail-set beside-keys-get beside-keys-set restart memory-idle memory-writes memory-limit
   memory-limit-3)
 
 row_set-50() {
-  one_node 'SET 50 clients, redis appendfsync always' 1.0 set 50 1 100000 "${always[@]}"
+  one_node 'SET 50 clients, redis appendfsync always' 1.5 set 50 1 100000 "${always[@]}"
 }
 
 row_set-1() {
-  one_node 'SET 1 client, redis appendfsync always' 1.5 set 1 1 10000 "${always[@]}"
+  one_node 'SET 1 client, redis appendfsync always' 1.0 set 1 1 10000 "${always[@]}"
 }
 
 row_set-50x16() {
-  one_node 'SET 50 x pipeline 16, redis appendfsync always' 1.0 set 50 16 1000000 "${always[@]}"
+  one_node 'SET 50 x pipeline 16, redis appendfsync always' 2 set 50 16 1000000 "${always[@]}"
 }
 
 row_set-50x16-memory() {
-  one_node 'SET 50 x pipeline 16, redis without persistence' 0.5 set 50 16 1000000 "${in_memory[@]}"
+  one_node 'SET 50 x pipeline 16, redis without persistence' 0.8 set 50 16 1000000 "${in_memory[@]}"
 }
 
 row_get-50() {
-  one_node 'GET 50 clients, redis in memory' 0.9 get 50 1 200000 "${in_memory[@]}"
+  one_node 'GET 50 clients, redis in memory' 1.1 get 50 1 200000 "${in_memory[@]}"
 }
 
 row_get-50x16() {
-  one_node 'GET 50 x pipeline 16, redis in memory' 0.9 get 50 16 2000000 "${in_memory[@]}"
+  one_node 'GET 50 x pipeline 16, redis in memory' 1.2 get 50 16 2000000 "${in_memory[@]}"
+  collection 'the same of keys that do not exist' 1.2 16 2000000 get absent:__rand_int__
 }
 
 row_writes-50() { writes 1.2 – 1; }
@@ -409,6 +410,20 @@ cold() {
   print_row "$1 of $keys values of 512 bytes in a group of 256 MiB, 50 clients: /s, p99 in µs" "$figures" – – –
 }
 
+# The system's copy of the files is not limited.
+row_cold-get-50x16() {
+  local warm=127.0.0.1:$((port + 10)) args=(--mode redis-get --pipeline 16 --value-bytes 512)
+  one_talus --set "storage.memory_bytes=$((keys * 64))"
+  talus_node 1
+  await talus1 redis-cli -p $((port + 10)) ping
+  fill redis-set "$talus" --value-bytes 512
+  fill redis-set "$warm" --value-bytes 512
+  cluster snapshot >/dev/null
+  ours() { load ops "${args[@]}" --addresses "$talus"; }
+  theirs() { load ops "${args[@]}" --addresses "$warm"; }
+  seconds=$(scaled 3) compare 'GET 50 x pipeline 16 with a tenth of the memory, talus with all of it' 0.3
+}
+
 # The worst that a write can do with the disk: all of the default budget for keys that are in no memory. With
 # the limit of reads from the disk, and without.
 row_cold-sort() {
@@ -448,7 +463,7 @@ row_set-3() {
   three_etcd
   ours() { load ops --mode redis-set --addresses "$(three "$port")"; }
   theirs() { load ops --mode etcd-put --addresses "$(three "$peer_port")"; }
-  compare 'SET 3 nodes, 50 clients over all, etcd' 4
+  compare 'SET 3 nodes, 50 clients over all, etcd' 6
 }
 
 row_set-3x16() {
@@ -467,7 +482,7 @@ row_get-3() {
   fill etcd-put "$(three "$peer_port")"
   ours() { load ops --mode redis-get --addresses "$(three "$port")"; }
   theirs() { load ops --mode etcd-get --addresses "$(three "$peer_port")"; }
-  compare 'GET linearizable 3 nodes, 50 clients over all, etcd' 5
+  compare 'GET linearizable 3 nodes, 50 clients over all, etcd' 10
 }
 
 row_tail-get() { tail_latency 'p99.9 of GET, 200 clients, µs, redis appendfsync always' redis-get; }
