@@ -333,10 +333,6 @@ impl Connection {
             Box::pin(self.wire.while_connected(self.server.pause.hold(writes))).await?;
         }
         match plan {
-            Plan::Write(command, _) if self.server.has_no_room_for(command) => {
-                self.flush().await?;
-                self.reply(&Reply::Error(commands::restrictions::disk_full()));
-            }
             Plan::Write(command, item) => self.join_writes(command, item).await?,
             Plan::Read(query) => self.join_reads(query).await?,
             Plan::Block(query, wait) => {

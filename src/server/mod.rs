@@ -42,7 +42,7 @@ mod waiters;
 mod wire;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use arc_swap::ArcSwap;
@@ -232,6 +232,10 @@ impl Gatekeeper for Server {
 
     fn busy(&self) -> Option<ReplyError> {
         self.scripts.busy()
+    }
+
+    fn lacks_room(&self) -> bool {
+        self.lacks_room.load(Ordering::Relaxed)
     }
 
     fn is_query(&self, command: &Command, request: &[Bytes]) -> bool {

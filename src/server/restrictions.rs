@@ -10,7 +10,6 @@ use std::time::Duration;
 use storage::Restrictions;
 
 use super::{Replica, Server};
-use crate::commands::Command;
 use crate::config::Config;
 use crate::config::value::EvictionPolicy;
 
@@ -55,14 +54,4 @@ fn is_full(replica: &Replica, config: &Config) -> bool {
     let max =
         config.storage.data_bytes_max.0.saturating_mul(if evicts { OVERSHOOT_MAX } else { 1 });
     max > 0 && replica.current.load().stats().data_bytes() > max
-}
-
-impl Server {
-    /// Whether a write is refused for want of room before it takes any in the log. In scripts and transactions that
-    /// happens when they are applied.
-    pub(super) fn has_no_room_for(&self, command: &Command) -> bool {
-        self.lacks_room.load(Ordering::Relaxed)
-            && command.is_denied_on_oom()
-            && !command.is_script()
-    }
 }

@@ -2,7 +2,7 @@
 //!
 //! [`Session::plan`] decides without I/O; the connection carries the plan out. The gates a request
 //! passes stand here in order: well-formed, authenticated, permitted to its user, allowed to a
-//! subscriber, not inside MULTI, not refused for a script, known to every member of the cluster.
+//! subscriber, not inside MULTI, not refused for a script or a full disk, known to every member of the cluster.
 
 mod transaction;
 mod user;
@@ -19,7 +19,7 @@ use crate::clients::Client;
 use crate::clock::now;
 use crate::commands::acl::{Caller, Context, Credentials, Denial, User, Users};
 use crate::commands::verbs::{AdminVerb, Subscription};
-use crate::commands::{Args, Command, Handler, Wait};
+use crate::commands::{Args, Command, Handler, Wait, restrictions};
 
 use transaction::Transaction;
 pub use transaction::{Exec, LocalStep};
@@ -86,6 +86,8 @@ pub trait Gatekeeper {
     fn transaction_bytes_max(&self) -> usize;
     /// What requests hear while a script is over `busy-reply-threshold`.
     fn busy(&self) -> Option<ReplyError>;
+    /// Whether disks keep the data from growing.
+    fn lacks_room(&self) -> bool;
     /// The node's role in Redis's words, for HELLO.
     fn role(&self) -> &'static str;
     /// The feature level that the log has reached here.
@@ -239,6 +241,11 @@ impl Session {
             && !command.is_allowed_when_busy()
         {
             return Err(busy);
+        }
+        // Before it takes room in the log. Scripts and transactions are refused when they are applied.
+        let may_grow = command.is_denied_on_oom() && command.is_write();
+        if may_grow && gate.lacks_room() && !queued && !command.is_script() {
+            return Err(restrictions::disk_full());
         }
         if command.since_level > self.level {
             self.level = gate.level();

@@ -196,6 +196,10 @@ impl Gatekeeper for OpenDoor {
         None
     }
 
+    fn lacks_room(&self) -> bool {
+        false
+    }
+
     fn is_query(&self, _: &commands::Command, _: &[Bytes]) -> bool {
         false
     }

@@ -78,6 +78,7 @@ fn a_node_starts_on_a_disk_without_a_free_byte() {
     node.restart();
     assert_found(&node.address(), &[tally]);
     assert!(is_refusal(&node.ask(&["SET", "k", "v"])));
+    assert!(node.info("cmdstat_set").contains("rejected_calls=1,"));
     assert!(is_refusal(&node.ask(&["EVAL", "return redis.pcall('SET', 'k', 'v')", "0"])));
     assert_eq!(node.ask(&["FLUSHALL"]), Reply::OK);
     await_room(&machines);
