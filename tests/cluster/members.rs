@@ -200,6 +200,24 @@ fn wait_counts_the_same_members_at_every_node() {
 }
 
 #[test]
+fn wait_ends_in_time_although_the_leader_falls_silent() {
+    let mut cluster = Cluster::start(3);
+    let mut leader = cluster.nodes.remove(cluster.await_leader());
+    let follower = &cluster.nodes[0];
+    assert_eq!(follower.ask(&["SET", "k", "v"]), Reply::OK);
+    let begun = Instant::now();
+    std::thread::scope(|scope| {
+        // So late that no other leader is elected before the end.
+        scope.spawn(|| {
+            std::thread::sleep(Duration::from_millis(1800));
+            leader.freeze();
+        });
+        assert!(matches!(follower.ask(&["WAIT", "3", "2000"]), Reply::Integer(1 | 2)));
+        assert!(begun.elapsed() < Duration::from_millis(2600), "{:?}", begun.elapsed());
+    });
+}
+
+#[test]
 fn any_node_takes_any_command_and_says_when_it_lacks_a_quorum() {
     let mut cluster = Cluster::start(3);
     let leader = cluster.nodes[2].address();

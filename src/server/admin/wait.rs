@@ -13,6 +13,9 @@ use super::blocked::{self, Unblock};
 use crate::keyspace::Keyspace;
 use crate::server::{Client, Server, reads};
 
+/// How long the leader has to answer once more when the time is over.
+const LAST_LOOK_MAX: Duration = Duration::from_millis(50);
+
 /// WAIT: how many members have every write that was answered before it.
 pub async fn wait(server: &Server, client: &Client, replicas: u64, timeout_ms: u64) -> Reply {
     members_reached(server, client, replicas, timeout_ms).await.map(Reply::count).into()
@@ -31,7 +34,7 @@ async fn members_reached(
     replicas: u64,
     timeout_ms: u64,
 ) -> Result<u64, ReplyError> {
-    let replica = server.replica.load_full();
+    let (replica, over) = (server.replica.load_full(), deadline(timeout_ms));
     // What was answered is in the log, and the end of the log is known at once.
     let mut status = replica.consensus.status();
     if status.role != Role::Leader {
@@ -46,13 +49,14 @@ async fn members_reached(
         done = enough(&replica.consensus, index, replicas, status.is_leader(), &mut reached) => {
             return done.map(|()| reached);
         }
-        () = deadline(timeout_ms) => {}
+        () = over => {}
         () = client.killed() => return Ok(0),
         how = waiting.ended() => if let Unblock::Error = how {
             return Err(blocked::unblocked());
         },
     }
-    Ok(reached.max(members_at(&replica.consensus, index).await))
+    let last = tokio::time::timeout(LAST_LOOK_MAX, members_at(&replica.consensus, index));
+    Ok(reached.max(last.await.unwrap_or(0)))
 }
 
 /// Looks again after twice the time, up to a limit, until enough members have the entry. That of a node which
@@ -79,12 +83,10 @@ async fn enough(
     }
 }
 
-/// Returns after that time; 0 is never, as in Redis.
-async fn deadline(timeout_ms: u64) {
-    match timeout_ms {
-        0 => std::future::pending().await,
-        _ => tokio::time::sleep(Duration::from_millis(timeout_ms)).await,
-    }
+/// Ends so long after this call; 0 is never, as in Redis.
+fn deadline(timeout_ms: u64) -> tokio::time::Sleep {
+    let limit = if timeout_ms == 0 { Duration::MAX } else { Duration::from_millis(timeout_ms) };
+    tokio::time::sleep(limit)
 }
 
 /// Members other than the leader whose log holds the entry at `index`.
