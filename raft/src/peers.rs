@@ -132,7 +132,7 @@ impl Peers {
         Ok(channel)
     }
 
-    /// Closes the connections to an address once nobody uses them: its member is gone.
+    /// Closes the connections to an address once nobody uses them: no member is there.
     pub fn forget(&self, address: &str) {
         self.0.channels.lock().retain(|(known, _), _| known != address);
     }

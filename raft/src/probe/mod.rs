@@ -11,7 +11,7 @@ mod addresses;
 mod clocks;
 mod room;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -101,18 +101,25 @@ pub(crate) async fn probe(
     Ok(reply)
 }
 
-/// Probes the members until the shard ends. Nobody waits for one that is slow.
+/// Probes the members until the shard ends. Nobody waits for one that is slow. Connections to an address at which
+/// no member is looked for any more are closed.
 pub(crate) async fn run<S: StateMachine>(inner: Weak<Inner<S>>) {
+    let mut known = BTreeSet::new();
     while let Some(inner) = inner.upgrade().filter(|it| it.metrics().running_state.is_ok()) {
         let Sender { probes, node, .. } = inner.sender();
         let status = inner.status.borrow().clone();
-        probes.samples.lock().retain(|id, _| status.members.contains_key(id));
-        for (id, address) in probes.addresses.take_candidates(&status.members) {
-            if id != *node && (status.voters.contains(node) || status.voters.contains(&id)) {
-                let (sender, peers) = (inner.sender().clone(), inner.peers().clone());
-                let asked = async move { probe(&sender, &peers, id, &address).await };
-                tokio::spawn(timeout(PATIENCE, asked));
-            }
+        let votes = |id: &NodeId| status.voters.contains(id);
+        let is_asked = |id: &NodeId| id != node && (votes(node) || votes(id));
+        // Who is not asked any more must not seem to have fallen silent.
+        probes.samples.lock().retain(|id, _| status.members.contains_key(id) && is_asked(id));
+        let candidates = probes.addresses.take_candidates(&status.members);
+        let addresses = candidates.iter().map(|(_, address)| address.clone()).collect();
+        known.difference(&addresses).for_each(|gone: &String| inner.peers().forget(gone));
+        known = addresses;
+        for (id, address) in candidates.into_iter().filter(|(id, _)| is_asked(id)) {
+            let (sender, peers) = (inner.sender().clone(), inner.peers().clone());
+            let asked = async move { probe(&sender, &peers, id, &address).await };
+            tokio::spawn(timeout(PATIENCE, asked));
         }
         drop(inner);
         sleep(PERIOD).await;
@@ -121,7 +128,8 @@ pub(crate) async fn run<S: StateMachine>(inner: Weak<Inner<S>>) {
 
 /// What probes have told.
 impl<S: StateMachine> Consensus<S> {
-    /// How long ago a member has answered this process; none if it never has. Learners do not ask each other.
+    /// How long ago a member has answered this process; none if it never has, or if both are learners: those do not
+    /// ask each other.
     pub fn silence_of(&self, id: NodeId) -> Option<Duration> {
         self.probes().samples.lock().get(&id).map(|sample| sample.answered.elapsed())
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::support::proxy::Proxy;
 use crate::support::{Disk, TestNode, eventually, leader, three};
 use bytes::Bytes;
 use raft::{MembershipError, Node, Options, Status};
@@ -135,4 +136,25 @@ async fn a_command_for_known_members_is_not_written_among_others() {
     assert!(matches!(refused, Err(MembershipError::NotLeader { .. })), "{refused:?}");
     at.write_among(&at.status(), command()).await.expect("written");
     assert_eq!(nodes[leader(&nodes).await].items(), [command(), command()]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn learners_do_not_miss_each_other() {
+    let mut nodes = three(Options::default()).await;
+    let at = nodes.remove(leader(&nodes).await);
+    let silence = || nodes[0].consensus.silence_of(nodes[1].id());
+    eventually("a probe", || silence().is_some()).await;
+    for node in &nodes {
+        at.consensus.demote(node.id(), false).await.expect("demoted");
+    }
+    eventually("the end of probes", || silence().is_none()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn no_connection_stays_to_an_address_that_was_only_hinted_at() {
+    let nodes = three(Options::default()).await;
+    let proxy = Proxy::start(nodes[1].disk.address).await;
+    nodes[0].consensus.hint_address(nodes[1].id(), &proxy.address.to_string());
+    eventually("a probe", || proxy.forwarded() > 0).await;
+    eventually("the end of its connection", || proxy.open() == 0).await;
 }

@@ -59,6 +59,11 @@ impl Proxy {
         self.connections.lock().drain(..).for_each(|connection| connection.abort());
     }
 
+    /// How many connections are open.
+    pub fn open(&self) -> usize {
+        self.connections.lock().iter().filter(|connection| !connection.is_finished()).count()
+    }
+
     /// From now on each connection takes so long over a megabyte towards the target.
     pub fn slow_down(&self, pace_ms: u64) {
         self.pace_ms.store(pace_ms, Ordering::Relaxed);
