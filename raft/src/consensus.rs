@@ -239,7 +239,7 @@ impl<S: StateMachine> Consensus<S> {
         let (reads, limits) = (raft.clone(), Arc::clone(&options));
         let barrier = barrier(reads, watermark.clone(), limits, &sender, &peers);
         let inner = Arc::new(Inner {
-            status: status::follow(raft.clone(), watermark.clone()),
+            status: status::follow(raft.clone(), watermark.clone(), Arc::clone(&sender.probes)),
             raft,
             sender,
             peers,

@@ -4,6 +4,7 @@
 //! times a second, so that it costs nothing per write.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
@@ -14,6 +15,7 @@ use tokio::time::sleep;
 
 use crate::adapter::Adapter;
 use crate::machine::StateMachine;
+use crate::probe::Probes;
 use crate::types::{LogId, Node, NodeId, Types};
 
 /// What a node does in its shard.
@@ -140,12 +142,14 @@ fn role<S: StateMachine>(metrics: &RaftMetrics<Types<S>>) -> Role {
 /// How often data may change without a change of leader or membership being waited for.
 const REFRESH: Duration = Duration::from_millis(200);
 
-/// Keeps a status up to date on the current runtime.
+/// Keeps a status up to date on the current runtime. Probes know of it first: nobody leads by clocks that do not count.
 pub(crate) fn follow<S: StateMachine>(
     raft: Raft<Types<S>, Adapter<S>>,
     applied: watch::Receiver<u64>,
+    probes: Arc<Probes>,
 ) -> watch::Receiver<Status> {
     let first = current(&raft, &applied);
+    probes.note_voters(&first);
     let (sender, receiver) = watch::channel(first);
     tokio::spawn(async move {
         let (mut server, mut data) = (raft.server_metrics(), raft.data_metrics());
@@ -160,6 +164,7 @@ pub(crate) fn follow<S: StateMachine>(
                 () = sender.closed() => return,
             };
             let status = current(&raft, &applied);
+            probes.note_voters(&status);
             sender.send_if_modified(|old| std::mem::replace(old, status.clone()) != status);
             if changed.is_err() {
                 return;

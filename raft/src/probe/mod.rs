@@ -27,6 +27,7 @@ use crate::network::Sender;
 use crate::peers::{Peers, Purpose};
 use crate::types::{Node, NodeId};
 use addresses::Addresses;
+use clocks::Clocks;
 
 pub use clocks::Clock;
 pub use room::Room;
@@ -39,7 +40,7 @@ const PATIENCE: Duration = Duration::from_secs(3);
 /// What this node tells, and what it was told.
 pub(crate) struct Probes {
     pub addresses: Addresses,
-    clock: Clock,
+    clocks: Clocks,
     disk: Mutex<room::Disk>,
     samples: Mutex<BTreeMap<NodeId, Sample>>,
 }
@@ -57,7 +58,7 @@ impl Probes {
     pub fn new(own: Node, clock: Clock) -> Self {
         Self {
             addresses: Addresses::new(own),
-            clock,
+            clocks: Clocks::new(clock),
             disk: Mutex::default(),
             samples: Mutex::default(),
         }
@@ -69,6 +70,12 @@ impl Probes {
 
     pub fn has_heard(&self, id: NodeId) -> bool {
         self.samples.lock().contains_key(&id)
+    }
+
+    fn note(&self, id: NodeId, sample: Sample) {
+        let mut samples = self.samples.lock();
+        samples.insert(id, sample);
+        self.clocks.agree(&samples);
     }
 
     fn recent(&self, id: NodeId) -> Option<Sample> {
@@ -96,7 +103,7 @@ pub(crate) async fn probe(
     if reply.start != speakers.last(id) {
         return Err(Status::unavailable("another process has greeted meanwhile"));
     }
-    probes.samples.lock().insert(id, Sample { asked, answered, clock_ms: reply.clock_ms, room });
+    probes.note(id, Sample { asked, answered, clock_ms: reply.clock_ms, room });
     probes.addresses.learn(sender.node, id, address, &reply);
     Ok(reply)
 }
@@ -160,7 +167,7 @@ impl<S: StateMachine> Consensus<S> {
         Ok(wire::ProbeReply {
             start: speakers.starts().last(),
             info: Some(probes.addresses.own.clone().into()),
-            clock_ms: (probes.clock)(),
+            clock_ms: (probes.clocks.own)(),
             room: self.room() as u32,
             members: recent
                 .map(|(id, node)| wire::Member { id, info: Some(node.into()) })
