@@ -102,6 +102,7 @@ impl Network {
             target,
             purpose,
             logged: node.clone(),
+            connection: None,
             peers: self.peers.clone(),
             options: Arc::clone(&self.options),
             growth: Arc::clone(&self.growth),
@@ -133,6 +134,8 @@ pub(crate) struct Client {
     purpose: Purpose,
     /// Where the log has it.
     logged: Node,
+    /// Where it was after so many moves of members.
+    connection: Option<(u64, ConsensusClient<Channel>)>,
     peers: Peers,
     options: Arc<Options>,
     growth: Arc<Growth>,
@@ -140,8 +143,17 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    fn connected<S: StateMachine>(&self) -> Result<ConsensusClient<Channel>, RPCError<Types<S>>> {
-        self.peers.consensus(&self.address(), self.purpose).map_err(|bad| unreachable::<S>(&bad))
+    fn connected<S: StateMachine>(
+        &mut self,
+    ) -> Result<ConsensusClient<Channel>, RPCError<Types<S>>> {
+        let moves = self.sender.probes.addresses.moves();
+        if let Some((_, client)) = self.connection.as_ref().filter(|(seen, _)| *seen == moves) {
+            return Ok(client.clone());
+        }
+        let client = self.peers.consensus(&self.address(), self.purpose);
+        let client = client.map_err(|bad| unreachable::<S>(&bad))?;
+        self.connection = Some((moves, client.clone()));
+        Ok(client)
     }
 
     fn address(&self) -> String {
@@ -163,13 +175,14 @@ impl Client {
 
     /// Where messages to this member belong. Who is there is greeted first, unless that was done.
     async fn route<S: StateMachine>(
-        &self,
+        &mut self,
         limit: Duration,
     ) -> Result<wire::Route, RPCError<Types<S>>> {
         if let Some(route) = self.sender.route(self.target) {
             return Ok(route);
         }
-        let greeted = greet(&self.sender, self.connected::<S>()?, self.target);
+        let client = self.connected::<S>()?;
+        let greeted = greet(&self.sender, client, self.target);
         let greeted = tokio::time::timeout(limit, greeted).await;
         let greeted = greeted.map_err(|_| unreachable::<S>(&"no answer to a greeting"))?;
         greeted.map_err(|status| failed::<S>(&status))?;
@@ -199,7 +212,7 @@ impl Client {
     }
 
     async fn ask_vote<S: StateMachine>(
-        &self,
+        &mut self,
         request: VoteRequest<Types<S>>,
         pre_vote: bool,
         option: RPCOption,
@@ -221,7 +234,7 @@ impl Client {
 
     /// A stream of appends, answered in order.
     async fn stream<S: StateMachine>(
-        &self,
+        &mut self,
         input: impl Stream<Item = AppendEntriesRequest<Types<S>>> + Send + Unpin + 'static,
     ) -> Result<Answers<S>, RPCError<Types<S>>> {
         // openraft pauses after a failure where it makes the next request: before one is asked for,

@@ -7,6 +7,7 @@
 //! * An address at which nobody has reached a member replaces no other, unless that member is the only one.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use proto::node::v1 as wire;
@@ -24,17 +25,29 @@ pub(crate) struct Addresses {
     /// As this node was told to advertise them.
     pub own: Node,
     confirmed: Mutex<BTreeMap<NodeId, Node>>,
+    moves: AtomicU64,
     hints: Mutex<BTreeSet<(NodeId, String)>>,
 }
 
 impl Addresses {
     pub(super) fn new(own: Node) -> Self {
-        Self { own, confirmed: Mutex::default(), hints: Mutex::default() }
+        Self { own, confirmed: Mutex::default(), moves: AtomicU64::new(0), hints: Mutex::default() }
     }
 
     /// Where other nodes reach a member that the log has as `logged`.
     pub fn rpc_of(&self, id: NodeId, logged: &Node) -> String {
         self.confirmed.lock().get(&id).unwrap_or(logged).rpc.clone()
+    }
+
+    /// Rises when [`rpc_of`](Self::rpc_of) may tell something else of a member.
+    pub fn moves(&self) -> u64 {
+        self.moves.load(Ordering::Acquire)
+    }
+
+    fn confirm(&self, id: NodeId, node: &Node) {
+        if self.confirmed.lock().insert(id, node.clone()).as_ref() != Some(node) {
+            self.moves.fetch_add(1, Ordering::Release);
+        }
     }
 
     pub(super) fn all(&self) -> BTreeMap<NodeId, Node> {
@@ -54,7 +67,7 @@ impl Addresses {
         for (about, info) in others.chain([(id, &reply.info)]) {
             let Some(node) = info.clone().map(Node::from) else { continue };
             match (about == id && node.rpc == address) || (about == me && node == self.own) {
-                true => _ = self.confirmed.lock().insert(about, node),
+                true => self.confirm(about, &node),
                 false => self.hint(about, &node.rpc),
             }
         }
