@@ -43,22 +43,24 @@ pub(super) fn start(server: &Arc<Server>) {
     });
 }
 
-/// Gives the reserve up if less than half as much is free besides.
-pub(super) fn release_reserve_if_needed(config: &Config) {
+/// Gives the reserve up if less than half as much is free besides. Returns the disk as it is then.
+pub(super) fn release_reserve_if_needed(config: &Config) -> Option<Disk> {
     let (dir, bytes) = (Path::new(&config.node.data_dir), config.storage.disk_reserve_bytes.0);
-    let is_needed = Disk::of(dir).is_some_and(|disk| disk.free_bytes <= bytes / 2);
-    if is_needed && fs::remove_file(dir.join(RESERVE)).is_ok() {
-        tracing::warn!(bytes, "the disk has run out; the reserve is in use");
+    let disk = Disk::of(dir)?;
+    if disk.free_bytes > bytes / 2 || fs::remove_file(dir.join(RESERVE)).is_err() {
+        return Some(disk);
     }
+    tracing::warn!(bytes, "the disk has run out; the reserve is in use");
+    Disk::of(dir)
 }
 
 fn measure(server: &Server) {
     let (replica, config) = (server.replica.load(), server.config.config());
-    release_reserve_if_needed(&config);
+    let store = replica.current.load();
+    let Some(disk) = release_reserve_if_needed(&config) else { return };
     let dir = Path::new(&config.node.data_dir);
-    let Some(disk) = Disk::of(dir) else { return };
     let min = config.storage.disk_free_min.of(Bytes(disk.bytes)).0;
-    let (stats, before) = (replica.current.load().stats(), replica.consensus.room());
+    let (stats, before) = (store.stats(), replica.consensus.room());
     let (reserve, bytes) = (dir.join(RESERVE), config.storage.disk_reserve_bytes.0);
     let held = reserve.metadata().map_or(0, |file| file.len());
     // The data does not grow into the reserve, nor again before there is clearly room.
@@ -66,8 +68,10 @@ fn measure(server: &Server) {
     let wanted = min.max(bytes * 3 / 4).saturating_add(margin + bytes.saturating_sub(held));
     let room = room(disk.free_bytes, &stats, wanted, min.min(bytes) / 2);
     replica.consensus.set_room(room, disk.free_bytes);
-    replica.current.load().limit_compactions(disk.free_bytes);
-    crate::server::update_restrictions(server);
+    store.limit_compactions(disk.free_bytes, &stats);
+    if room != before {
+        crate::server::update_restrictions(server);
+    }
     if room == Room::Enough
         && held != bytes
         && let Err(error) = allocate(&reserve, bytes)

@@ -15,7 +15,7 @@ pub(super) async fn run(server: Arc<Server>) {
 
 fn set(server: &Server) {
     let (replica, config) = (server.replica.load(), server.config.now());
-    let files = replica.current.load().stats().file_bytes;
+    let files = replica.current.load().file_bytes();
     let on_disk = files.saturating_sub(server.config.data_bytes()) as f64 / files.max(1) as f64;
     let of_disk_read = config.limits.request_steps_max / config.limits.request_disk_reads_max;
     replica.router.packer().set_row_steps((on_disk * of_disk_read as f64) as u64);

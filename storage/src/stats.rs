@@ -71,6 +71,11 @@ impl Stats {
 }
 
 impl Store {
+    /// [`Stats::file_bytes`] alone.
+    pub fn file_bytes(&self) -> u64 {
+        self.core.rocks.property("rocksdb.total-sst-files-size")
+    }
+
     /// Figures about this store.
     pub fn stats(&self) -> Stats {
         let core = &self.core;
@@ -79,7 +84,7 @@ impl Store {
             cache: core.cache.stats(),
             block_bytes: core.blocks.get_usage() as u64,
             memtable_bytes: core.rocks.property("rocksdb.cur-size-all-mem-tables"),
-            file_bytes: core.rocks.property("rocksdb.total-sst-files-size"),
+            file_bytes: self.file_bytes(),
             live_file_bytes: core.rocks.user_file_bytes(),
             rocks_reads: count(&core.counters.rocks_reads),
             commits: count(&core.counters.commits),

@@ -16,6 +16,7 @@ use crate::expiry::raise_floor;
 use crate::limits::Limits;
 use crate::options::{Options, Shared};
 use crate::rocks::Rocks;
+use crate::stats::Stats;
 use crate::touched::Touched;
 use crate::txn::Txn;
 use crate::view::View;
@@ -155,9 +156,10 @@ impl Store {
         collect::collect_all(&self.core, || false)
     }
 
-    /// Has no compaction begin that might not fit into so many bytes: while one fills the disk, all else fails.
-    pub fn limit_compactions(&self, free_bytes: u64) {
-        let (core, stats) = (&self.core, self.stats());
+    /// Has no compaction begin that might not fit into so many bytes, by the [figures](Self::stats) of this store: while
+    /// one fills the disk, all else fails.
+    pub fn limit_compactions(&self, free_bytes: u64, stats: &Stats) {
+        let core = &self.core;
         let writes_nothing = stats.dbs.is_empty() && !core.are_dead_spaces_held();
         let must_wait = free_bytes < stats.compaction_bytes() / 4 * 3;
         core.collections_wait.store(must_wait && !writes_nothing, Ordering::Relaxed);
