@@ -66,7 +66,9 @@ fn measure(server: &Server) {
     // The data does not grow into the reserve, nor again before there is clearly room.
     let margin = if before == Room::Enough { 0 } else { min / 4 + stats.compaction_bytes() / 4 };
     let wanted = min.max(bytes * 3 / 4).saturating_add(margin + bytes.saturating_sub(held));
-    let room = room(disk.free_bytes, &stats, wanted, min.min(bytes) / 2);
+    // A node that lives on its reserve has not run out yet.
+    let needed = if bytes == 0 { min / 2 } else { min.min(bytes) / 2 };
+    let room = room(disk.free_bytes, &stats, wanted, needed);
     replica.consensus.set_room(room, disk.free_bytes);
     store.limit_compactions(disk.free_bytes, &stats);
     if room != before {

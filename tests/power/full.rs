@@ -1,4 +1,4 @@
-//! A full disk is a state that passes. All settings are the defaults.
+//! A full disk is a state that passes. Settings are the defaults, unless a test is about one.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -9,7 +9,7 @@ use rustix::fs::{FallocateFlags, fallocate};
 use crate::Machines;
 use crate::disk::Disk;
 use crate::load::{Tally, assert_found};
-use crate::processes::Node;
+use crate::processes::{Node, url_at};
 
 const MEGABYTES: u64 = 365;
 
@@ -98,4 +98,21 @@ fn one_full_disk_stops_nobody_else() {
         .wait_for("it to catch up", |c| c.nodes[nodes[0]].ask(&["DBSIZE"]) == Reply::Integer(700));
     await_room(&machines);
     cluster.assert_equal_digests();
+}
+
+#[test]
+fn a_follower_without_a_reserve_takes_no_more_than_fits() {
+    let Some(machines) = Machines::with(3, MEGABYTES, &["--set=storage.disk_reserve_bytes=0"])
+    else {
+        return;
+    };
+    let (cluster, nodes) = (&machines.cluster, machines.by_role());
+    let (leader, full) = (&cluster.nodes[nodes[0]], &cluster.nodes[nodes[1]]);
+    let is_ready = || ureq::get(url_at(full.port, "/health/ready")).call().is_ok();
+    cluster.wait_for("it to be ready", |_| is_ready());
+    let filler = take_the_rest(&machines.disks[nodes[1]]);
+    cluster.wait_for("it to say so", |_| !is_ready());
+    assert_eq!(write(leader, "meanwhile", 300).acknowledged.len(), 300);
+    std::fs::remove_file(filler).unwrap();
+    cluster.wait_for("it to catch up", |_| full.ask(&["DBSIZE"]) == Reply::Integer(300));
 }
