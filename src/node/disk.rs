@@ -131,11 +131,12 @@ async fn hand_over(server: Arc<Server>) {
     loop {
         sleep(PAUSE).await;
         let consensus = server.replica.load().consensus.clone();
-        let (status, roomy) = (consensus.status(), consensus.voters_with(|it| it == Room::Enough));
-        if status.is_leader()
-            && !roomy.contains(&status.node)
-            && 2 * roomy.len() > status.voters.len()
-            && let Err(error) = consensus.transfer_leader(roomy.first().copied()).await
+        let is_enough = |room| room == Room::Enough;
+        if !is_enough(consensus.room())
+            && consensus.status().is_leader()
+            && consensus.has_majority_with(is_enough)
+            && let Some(&roomy) = consensus.voters_with(is_enough).first()
+            && let Err(error) = consensus.transfer_leader(Some(roomy)).await
         {
             tracing::warn!(%error, "this node leads on, although its disk is full");
         }

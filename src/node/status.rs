@@ -41,7 +41,7 @@ pub(super) async fn observe(server: Arc<Server>) {
     }
 }
 
-/// Logs each warning about the cluster when it comes up.
+/// Logs each warning about the cluster when it comes up, but for those that [`super::events`] has logged.
 pub(super) async fn warn(server: Arc<Server>) {
     const FIRST: Duration = Duration::from_secs(2);
     const PERIOD: Duration = Duration::from_secs(60);
@@ -52,6 +52,7 @@ pub(super) async fn warn(server: Arc<Server>) {
     loop {
         ticks.tick().await;
         let warnings = super::backend::facts(&server).await.warnings;
+        known.extend(super::events::warnings(&server.replica.load().consensus));
         for warning in warnings.iter().filter(|warning| !known.contains(*warning)) {
             tracing::warn!("{warning}");
         }

@@ -79,6 +79,11 @@ impl<S: StateMachine> Consensus<S> {
         voters.into_iter().filter(|id| room_of(*id).is_some_and(&fits)).collect()
     }
 
+    /// Whether those are a majority.
+    pub fn has_majority_with(&self, fits: impl Fn(Room) -> bool) -> bool {
+        2 * self.voters_with(fits).len() > self.inner().status.borrow().voters.len()
+    }
+
     /// Only if the others can do without this node: else not even what deletes would be committed.
     pub(crate) fn refuses_entries(&self) -> bool {
         self.room() == Room::Exhausted && self.has_majority_with(|room| room != Room::Exhausted)
@@ -90,9 +95,5 @@ impl<S: StateMachine> Consensus<S> {
         let fits = disk.measured.is_none_or(|(_, free)| bytes <= free / 10 * 9);
         disk.refused_snapshot = (!fits).then(Instant::now);
         fits
-    }
-
-    fn has_majority_with(&self, fits: impl Fn(Room) -> bool) -> bool {
-        2 * self.voters_with(fits).len() > self.inner().status.borrow().voters.len()
     }
 }
