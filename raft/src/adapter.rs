@@ -160,12 +160,17 @@ impl<S: StateMachine> RaftStateMachine<Types<S>> for Adapter<S> {
         self.hand_over(&mut batch).await
     }
 
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder<S>> {
+        Some(Builder { is_needed: force, ..self.get_snapshot_builder().await })
+    }
+
     async fn get_snapshot_builder(&mut self) -> Builder<S> {
         let checkpointer = self.ask(Job::Checkpointer).await;
         let snapshots = Arc::clone(&self.snapshots);
         let applied_in = S::applied_in;
         Builder {
             checkpointer: Mutex::new(Some(checkpointer)),
+            is_needed: true,
             snapshots,
             applied_in,
             on_stage: Arc::clone(&self.on_stage),
@@ -200,6 +205,8 @@ impl<S: StateMachine> RaftStateMachine<Types<S>> for Adapter<S> {
 /// Builds one snapshot while entries are applied.
 pub struct Builder<S> {
     checkpointer: Mutex<Option<io::Result<Checkpointer>>>,
+    /// Whether consensus cannot go on without it.
+    is_needed: bool,
     snapshots: Arc<Snapshots>,
     applied_in: fn(&Path) -> io::Result<Option<Bytes>>,
     on_stage: OnStage,
@@ -214,8 +221,15 @@ impl<S: StateMachine> RaftSnapshotBuilder<Types<S>> for Builder<S> {
         let checkpointer = self.checkpointer.get_mut().take().unwrap_or_else(|| Err(stopped()))?;
         let (snapshots, applied_in) = (Arc::clone(&self.snapshots), self.applied_in);
         let (begun, _task) = (Instant::now(), self.tasks.begin("taking a snapshot"));
-        let dir = blocking(move || snapshots.build(checkpointer, applied_in)).await?;
-        (self.on_stage)(Stage::SnapshotTaken, begun.elapsed());
+        let dir = match blocking(move || snapshots.build(checkpointer, applied_in)).await {
+            // An error would stop openraft. A snapshot that is no newer than the last one it ignores: no log is
+            // purged, and whoever wants one asks again.
+            Err(error) if error.kind() == io::ErrorKind::StorageFull && !self.is_needed => {
+                tracing::warn!("no room for a snapshot; the log is kept until there is");
+                SnapshotDir::none()
+            }
+            built => built.inspect(|_| (self.on_stage)(Stage::SnapshotTaken, begun.elapsed()))?,
+        };
         Ok(Snapshot { meta: dir.meta().clone(), snapshot: dir })
     }
 }

@@ -20,7 +20,8 @@ pub struct Committed {
 /// Makes the record of the first so many of the entries that are applied.
 pub type Records<'a> = &'a dyn Fn(usize) -> Bytes;
 
-/// Makes a checkpoint in the directory it is given, which does not exist yet.
+/// Makes a checkpoint in the directory it is given, which does not exist yet. After
+/// [`io::ErrorKind::StorageFull`] the node goes on without it; any other error is a fault.
 pub type Checkpointer = Box<dyn FnOnce(&Path) -> io::Result<()> + Send>;
 
 /// The state that the log is applied to.

@@ -183,6 +183,15 @@ fn fault(error: storage::Error) -> io::Error {
     io::Error::other(error)
 }
 
+/// Why there is no checkpoint; consensus goes on if it is for want of room.
+fn not_taken(error: storage::Error) -> io::Error {
+    if error.lacks_room() {
+        io::Error::new(io::ErrorKind::StorageFull, error)
+    } else {
+        fault(error)
+    }
+}
+
 impl Keyspace {
     /// Opens the state of a shard as the last run left it.
     ///
@@ -499,7 +508,7 @@ impl StateMachine for Keyspace {
 
     fn checkpointer(&mut self) -> io::Result<raft::Checkpointer> {
         let store = self.current.load_full();
-        Ok(Box::new(move |dir| store.checkpoint(dir).map_err(fault)))
+        Ok(Box::new(move |dir| store.checkpoint(dir).map_err(not_taken)))
     }
 
     fn applied_in(dir: &Path) -> io::Result<Option<Bytes>> {

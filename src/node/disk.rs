@@ -1,4 +1,4 @@
-//! Keeps the disk from running out, which would stop the node.
+//! Keeps the disk from running out, which holds the store up, and stops the node once its log needs another file.
 //!
 //! Consensus is told how much room there is, and tells the other members; from that follows whether the data may grow
 //! ([`raft::Consensus::lacks_room`]). While room is short, what was deleted is compacted away at once, and a leader
@@ -43,11 +43,12 @@ pub(super) fn start(server: &Arc<Server>) {
     });
 }
 
-/// Gives the reserve up if less than half as much is free besides. Returns the disk as it is then.
-pub(super) fn release_reserve_if_needed(config: &Config) -> Option<Disk> {
+/// Gives the reserve up if it `is_awaited`, or less than half as much is free besides. Returns the disk as it is then.
+pub(super) fn release_reserve_if_needed(config: &Config, is_awaited: bool) -> Option<Disk> {
     let (dir, bytes) = (Path::new(&config.node.data_dir), config.storage.disk_reserve_bytes.0);
     let disk = Disk::of(dir)?;
-    if disk.free_bytes > bytes / 2 || fs::remove_file(dir.join(RESERVE)).is_err() {
+    let is_needed = is_awaited || disk.free_bytes <= bytes / 2;
+    if !is_needed || fs::remove_file(dir.join(RESERVE)).is_err() {
         return Some(disk);
     }
     tracing::warn!(bytes, "the disk has run out; the reserve is in use");
@@ -57,7 +58,8 @@ pub(super) fn release_reserve_if_needed(config: &Config) -> Option<Disk> {
 fn measure(server: &Server) {
     let (replica, config) = (server.replica.load(), server.config.config());
     let store = replica.current.load();
-    let Some(disk) = release_reserve_if_needed(&config) else { return };
+    let is_stuck = store.awaits_room();
+    let Some(disk) = release_reserve_if_needed(&config, is_stuck) else { return };
     let dir = Path::new(&config.node.data_dir);
     let min = config.storage.disk_free_min.of(Bytes(disk.bytes)).0;
     let (stats, before) = (store.stats(), replica.consensus.room());
@@ -68,7 +70,8 @@ fn measure(server: &Server) {
     let wanted = min.max(bytes * 3 / 4).saturating_add(margin + bytes.saturating_sub(held));
     // A node that lives on its reserve has not run out yet.
     let needed = if bytes == 0 { min / 2 } else { min.min(bytes) / 2 };
-    let room = room(disk.free_bytes, &stats, wanted, needed);
+    let room =
+        if is_stuck { Room::Exhausted } else { room(disk.free_bytes, &stats, wanted, needed) };
     replica.consensus.set_room(room, disk.free_bytes);
     store.limit_compactions(disk.free_bytes, &stats);
     if room != before {

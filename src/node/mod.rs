@@ -94,7 +94,7 @@ async fn serve(live: Live, original_is_gone: bool) -> Result<(), Failure> {
     // Ports before files: a taken port must not leave a trace.
     let sockets = Sockets::bind(&config)?;
     let data = DataDir::open(config.node.data_dir.as_ref()).map_err(data_failure)?;
-    disk::release_reserve_if_needed(&config);
+    disk::release_reserve_if_needed(&config, false);
     let telemetry = Arc::new(Metrics::new(crate::commands::names()));
     let (control, requests) = Control::channel();
     let parts = Parts::start(live.clone(), Arc::clone(&telemetry), data, sockets.rpc)?;

@@ -26,8 +26,9 @@ pub struct Checkpointer {
 impl Checkpointer {
     /// Makes the checkpoint in a directory that does not exist yet. It holds the state after some
     /// entry: the last one committed before the checkpointer was made, or a later one;
-    /// [`Store::applied_in`] tells which.
+    /// [`Store::applied_in`] tells which. If it [lacks room](crate::Error::lacks_room), the store is unharmed.
     pub fn run(&self, dir: &Path) -> Result<()> {
+        self.core.with_room(|| self.core.rocks.flush())?;
         self.core.rocks.checkpoint(dir)
     }
 }

@@ -16,6 +16,8 @@ const DEAD_KEYS_MIN: u64 = 100_000;
 /// Where rows are deleted all the time ordinary compactions keep up, so no more is done than once in this
 /// time.
 const PERIOD: Duration = Duration::from_secs(120);
+/// After a compaction has failed. RocksDB takes as long to notice that there is room again.
+const RETRY: Duration = Duration::from_secs(5);
 
 /// How many rows were deleted since the last collection, of each column that users fill.
 #[derive(Default)]
@@ -63,27 +65,36 @@ pub(crate) fn collect_all(core: &Core, is_stopping: impl Fn() -> bool) -> Result
 fn collect(core: &Core, columns: &[Column], is_stopping: impl Fn() -> bool) -> Result<()> {
     expose_garbage(core, &is_stopping)?;
     core.deleted.clear(columns);
-    let must_wait = || core.collections_wait.load(Ordering::Relaxed) && !is_stopping();
     for part in core.rocks.parts() {
-        if must_wait() {
-            while must_wait() {
-                std::thread::sleep(Duration::from_millis(50));
-            }
-            expose_garbage(core, &is_stopping)?;
+        wait_for_room(core, Duration::ZERO, &is_stopping)?;
+        while !is_stopping() && !columns.iter().all(|column| core.rocks.compact(*column, &part)) {
+            tracing::warn!("a compaction has failed, and will be tried again");
+            // Unless it was for want of room, this ends with the fault.
+            wait_for_room(core, RETRY, &is_stopping)?;
         }
-        if is_stopping() {
-            break;
-        }
-        columns.iter().for_each(|column| core.rocks.compact(*column, &part));
     }
     Ok(())
+}
+
+/// Waits until a compaction fits on the disk, and at least so long. More may have been deleted by then.
+fn wait_for_room(core: &Core, at_least: Duration, is_stopping: impl Fn() -> bool) -> Result<()> {
+    let begun = Instant::now();
+    let is_early = || begun.elapsed() < at_least || core.collections_wait.load(Ordering::Relaxed);
+    let must_wait = || is_early() && !is_stopping();
+    if !must_wait() {
+        return Ok(());
+    }
+    while must_wait() {
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    expose_garbage(core, is_stopping)
 }
 
 /// Lets compactions know of all that was deleted so far.
 fn expose_garbage(core: &Core, is_stopping: impl Fn() -> bool) -> Result<()> {
     core.drain()?;
     core.delete_dead_values(is_stopping)?;
-    core.drain_and(|| core.rocks.flush())?;
+    core.flush()?;
     core.drop_dead_spaces()
 }
 

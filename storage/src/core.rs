@@ -129,6 +129,8 @@ pub(crate) struct Core {
     pub compactions_wait: AtomicBool,
     /// The same of a collection, which first makes sure that all garbage may be dropped.
     pub collections_wait: AtomicBool,
+    /// Threads that wait for room on the disk.
+    pub awaiting_room: AtomicU64,
     pub cursors: Cursors,
     /// Snapshots that are being read.
     pub held: Held,
@@ -166,6 +168,7 @@ impl Core {
             collections_asked: AtomicU64::new(0),
             compactions_wait: AtomicBool::new(false),
             collections_wait: AtomicBool::new(false),
+            awaiting_room: AtomicU64::new(0),
             cursors: Cursors::default(),
             held: Held::default(),
             fault: OnceLock::new(),

@@ -73,6 +73,10 @@ impl Core {
 
     /// Deletes the rows of all values that are dead in RocksDB, or of some if it `must_stop`.
     pub fn delete_dead_values(&self, must_stop: impl Fn() -> bool) -> Result<()> {
+        self.with_room(|| self.delete_homes(&must_stop))
+    }
+
+    fn delete_homes(&self, must_stop: impl Fn() -> bool) -> Result<()> {
         loop {
             let homes = self.dead_homes()?;
             for home in homes.iter().take_while(|_| !must_stop()) {

@@ -77,6 +77,11 @@ impl Signal {
         self.room.notify_all();
     }
 
+    /// Whether the store is being closed.
+    pub fn is_stopping(&self) -> bool {
+        self.state.lock().is_stopping
+    }
+
     /// Whether a drain must not wait.
     fn is_urgent(&self) -> bool {
         let state = self.state.lock();
@@ -164,7 +169,7 @@ impl Core {
 
     fn drain_locked(&self, spare: &mut MutexGuard<'_, Dirty>) -> Result<()> {
         let Some(frozen) = self.freeze(spare) else { return Ok(()) };
-        self.rocks.write(self.batch(&frozen))?;
+        self.with_room(|| self.rocks.write(self.batch(&frozen)))?;
         Counters::add(&self.counters.drains, 1);
         Counters::add(&self.counters.drained_rows, frozen.dirty.rows as u64);
         self.settle_all(&frozen);

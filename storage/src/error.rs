@@ -2,7 +2,7 @@
 //!
 //! [`Error::WrongType`], [`Error::TooLong`] and [`Error::TooMuch`] answer a client and change nothing.
 //! Everything else is a reason for this node to stop: a replica that goes on after a fault may differ
-//! from the others.
+//! from the others. Only a checkpoint that [lacks room](Error::lacks_room) may be tried again.
 
 /// Result of everything in this crate.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -36,6 +36,14 @@ impl Error {
     /// Whether this node must stop.
     pub fn is_fault(&self) -> bool {
         matches!(self, Self::Format { .. } | Self::Fault(_))
+    }
+
+    /// Whether RocksDB found no space on the disk.
+    pub fn lacks_room(&self) -> bool {
+        // The binding has nothing but the text. This part of it is RocksDB's own, not the system's.
+        const NO_SPACE: &str = "IO error: No space left on device";
+        let Self::Fault(fault) = self else { return false };
+        matches!(&**fault, Fault::RocksDb(error) if error.as_ref().starts_with(NO_SPACE))
     }
 }
 

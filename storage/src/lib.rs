@@ -49,6 +49,7 @@ mod ordered;
 mod overlay;
 mod prefetch;
 mod rocks;
+mod room;
 mod root;
 mod row;
 mod scan;

@@ -7,7 +7,7 @@
 //! * All that one drain writes is one batch, with the applied record in it.
 //! * Column families are flushed together: `atomic_flush` for RocksDB's own flushes,
 //!   [`Rocks::flush`] for ours. Nothing else flushes: flushing one alone loses writes.
-//! * Any error of RocksDB is a fault.
+//! * Any error of RocksDB is a fault, but for a disk that has run out: see `room`.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -219,6 +219,13 @@ impl Rocks {
         Ok(self.db.write_opt(batch, &self.writes)?)
     }
 
+    /// Writes the row that names the format. To do so again changes nothing.
+    pub fn write_format(&self) -> Result<()> {
+        let mut batch = WriteBatch::default();
+        batch.put_cf(self.family(Column::System), FORMAT_KEY, FORMAT.to_be_bytes());
+        self.write(batch)
+    }
+
     /// Brings everything that was written to disk, all column families at one point.
     pub fn flush(&self) -> Result<()> {
         let families = FAMILIES.map(|name| self.named(name));
@@ -226,9 +233,8 @@ impl Rocks {
         Ok(self.db.flush_cfs_opt(&families, &FlushOptions::default())?)
     }
 
-    /// Makes a copy in a directory that does not exist yet, out of hard links.
+    /// Makes a copy in a directory that does not exist yet, out of hard links. To be called after a flush.
     pub fn checkpoint(&self, dir: &Path) -> Result<()> {
-        self.flush()?;
         Ok(Checkpoint::new(&self.db)?.create_checkpoint(dir)?)
     }
 
@@ -252,13 +258,17 @@ impl Rocks {
         (0..END).step_by(width.into()).map(move |start| start..start + width)
     }
 
-    /// Compacts one part of a column that users fill, which drops the rows of dead spaces.
-    pub fn compact(&self, column: Column, part: &Range<u8>) {
+    /// Compacts one part of a column that users fill, which drops the rows of dead spaces. Returns whether nothing
+    /// has failed meanwhile: the binding does not tell more.
+    pub fn compact(&self, column: Column, part: &Range<u8>) -> bool {
+        let failures = || self.property("rocksdb.background-errors");
+        let before = failures();
         let mut options = CompactOptions::default();
         options.set_exclusive_manual_compaction(false);
         options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
         let (from, until) = (Some([part.start]), Some([part.end]));
         self.db.compact_range_cf_opt(self.family(column), from, until, &options);
+        failures() == before
     }
 
     /// Has RocksDB begin no compactions by itself, or do so again. Without them it slows no writes down.
@@ -313,9 +323,7 @@ impl Rocks {
     fn check_format(&self) -> Result<()> {
         let found = self.get(Column::System, FORMAT_KEY)?;
         if found.is_none() && self.get(Column::System, ROOT_KEY)?.is_none() {
-            let mut batch = WriteBatch::default();
-            batch.put_cf(self.family(Column::System), FORMAT_KEY, FORMAT.to_be_bytes());
-            self.write(batch)?;
+            self.write_format()?;
             return self.flush();
         }
         check(found.as_deref())

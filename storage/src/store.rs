@@ -126,12 +126,14 @@ impl Store {
 
     /// Brings everything committed so far to disk: then a restart applies nothing again.
     pub fn flush(&self) -> Result<()> {
-        self.core.drain_and(|| self.core.rocks.flush())
+        self.core.flush()
     }
 
     /// Brings everything to disk and ends all work in the background, even if that fails: what
     /// still ran when the process ends would use a RocksDB that is gone.
     pub fn close(&self) -> Result<()> {
+        // First, so that nobody waits for room any more.
+        self.core.signal.stop();
         let flushed = self.flush();
         self.end_thread();
         self.core.rocks.cancel();
@@ -146,8 +148,9 @@ impl Store {
     }
 
     /// The fault a background thread has met, if any. The next commit or drain fails with it, too.
+    /// None once the store is being closed: then those who wait for room give up, and [`close`](Self::close) tells.
     pub fn check(&self) -> Result<()> {
-        self.core.check()
+        self.core.check().or_else(|fault| self.core.signal.is_stopping().then_some(()).ok_or(fault))
     }
 
     /// Removes from the files the rows that nothing refers to any more. May take long; the

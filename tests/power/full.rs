@@ -45,6 +45,26 @@ fn take_the_rest(disk: &Disk) -> PathBuf {
     path
 }
 
+/// Takes the rest once there is `less_than` so much, or soon anyway, and whatever becomes free, until `work` is done.
+fn while_all_is_taken(disk: &Disk, less_than: u64, work: impl FnOnce() + Send) {
+    let (path, begun) = (disk.path().join("lost+found/filler"), Instant::now());
+    std::thread::scope(|scope| {
+        let work = scope.spawn(work);
+        let file = std::fs::File::create(&path).unwrap();
+        while !work.is_finished() {
+            if free_bytes(disk) < less_than || begun.elapsed() > Duration::from_secs(2) {
+                fallocate(&file, FallocateFlags::empty(), 0, MEGABYTES << 20).unwrap_err();
+            }
+            std::thread::sleep(Duration::from_millis(2));
+        }
+    });
+    std::fs::remove_file(path).unwrap();
+}
+
+fn free_bytes(disk: &Disk) -> u64 {
+    talus::config::Disk::of(disk.path()).unwrap().free_bytes
+}
+
 fn await_room(machines: &Machines) {
     let is_served = |node: &Node| node.ask(&["SET", "room", "again"]) == Reply::OK;
     let took = machines.cluster.wait_for("room", |c| c.nodes.iter().all(is_served));
@@ -115,4 +135,95 @@ fn a_follower_without_a_reserve_takes_no_more_than_fits() {
     assert_eq!(write(leader, "meanwhile", 300).acknowledged.len(), 300);
     std::fs::remove_file(filler).unwrap();
     cluster.wait_for("it to catch up", |_| full.ask(&["DBSIZE"]) == Reply::Integer(300));
+}
+
+/// Deletes some of the keys: from then on they must not be found. Others get a deadline, which rewrites their values:
+/// a flush of a few bytes may fit even on a full disk.
+fn delete_some(node: &Node, tally: &mut Tally) {
+    for key in tally.acknowledged.iter().rev().take(30) {
+        assert_eq!(node.ask(&["EXPIRE", key, "3600"]), Reply::Integer(1));
+    }
+    for key in tally.acknowledged.drain(..20) {
+        assert_eq!(node.ask(&["DEL", &key]), Reply::Integer(1));
+        tally.refused.push(key);
+    }
+}
+
+/// The only node ends its compaction, takes a snapshot and writes again; then it loses power, and nothing else.
+fn assert_recovers(machines: &mut Machines, tally: Tally) {
+    await_room(machines);
+    let (cluster, node) = (&machines.cluster, &machines.cluster.nodes[0]);
+    cluster.wait_for("the compaction", |_| node.number("store_compacting") == 0);
+    cluster.wait_for("a snapshot", |_| node.ask(&["SAVE"]) == Reply::OK);
+    await_room(machines);
+    let tallies = [tally, write(node, "after", 20)];
+    let digest = node.ask(&["DEBUG", "DIGEST"]);
+    Disk::cut_all(machines.disks.iter());
+    machines.cluster.nodes[0].kill();
+    machines.disks[0].come_back();
+    let node = &mut machines.cluster.nodes[0];
+    node.restart();
+    assert_found(&node.address(), &tallies);
+    assert_eq!(node.ask(&["DEBUG", "DIGEST"]), digest);
+}
+
+#[test]
+fn flushes_and_snapshots_that_find_no_room_wait_for_it() {
+    let Some(mut machines) = Machines::with(1, MEGABYTES, &[]) else { return };
+    let (cluster, disk) = (&machines.cluster, &machines.disks[0]);
+    let node = &cluster.nodes[0];
+    let says = |text| cluster.wait_for(text, |_| node.log().contains(text));
+    let mut tally = write(node, "first", 300);
+    assert_eq!(node.ask(&["SAVE"]), Reply::OK);
+    while_all_is_taken(disk, u64::MAX, || {
+        says("the reserve is in use");
+        cluster.wait_for("it to be taken", |_| free_bytes(disk) == 0);
+        delete_some(node, &mut tally);
+        assert!(!node.ask(&["BGSAVE"]).is_error());
+        // By whether its directory could still be made.
+        let outcomes = ["no room for a snapshot", "the store waits for room"];
+        cluster.wait_for("an attempt", |_| outcomes.iter().any(|it| node.log().contains(it)));
+        assert_eq!(node.ask(&["COMPACT"]), Reply::OK);
+        says("the store waits for room");
+        delete_some(node, &mut tally);
+        assert!(is_refusal(&node.ask(&["SET", "k", "v"])));
+        assert_found(&node.address(), std::slice::from_ref(&tally));
+    });
+    assert_recovers(&mut machines, tally);
+}
+
+#[test]
+fn a_node_that_waits_for_room_can_be_stopped() {
+    let Some(mut machines) = Machines::with(1, MEGABYTES, &[]) else { return };
+    let (cluster, disk) = (&mut machines.cluster, &machines.disks[0]);
+    let mut tally = write(&cluster.nodes[0], "first", 50);
+    while_all_is_taken(disk, u64::MAX, || {
+        let node = &cluster.nodes[0];
+        let says = |text| cluster.wait_for(text, |_| node.log().contains(text));
+        says("the reserve is in use");
+        cluster.wait_for("it to be taken", |_| free_bytes(disk) == 0);
+        delete_some(node, &mut tally);
+        assert_eq!(node.ask(&["COMPACT"]), Reply::OK);
+        says("the store waits for room");
+        assert_eq!(cluster.nodes[0].stop(), Some(0));
+    });
+    cluster.nodes[0].restart();
+    assert_found(&cluster.nodes[0].address(), &[tally]);
+}
+
+#[test]
+fn a_compaction_that_loses_its_room_is_tried_again() {
+    let Some(mut machines) = Machines::with(1, MEGABYTES, &[]) else { return };
+    let (node, disk) = (&machines.cluster.nodes[0], &machines.disks[0]);
+    let mut tally = write(node, "first", 1000);
+    delete_some(node, &mut tally);
+    assert_eq!(node.ask(&["SAVE"]), Reply::OK);
+    // As soon as it has begun its first file.
+    while_all_is_taken(disk, free_bytes(disk) - (4 << 20), || {
+        assert_eq!(node.ask(&["COMPACT"]), Reply::OK);
+        std::thread::sleep(Duration::from_secs(3));
+        delete_some(node, &mut tally);
+        assert_found(&node.address(), std::slice::from_ref(&tally));
+    });
+    assert_recovers(&mut machines, tally);
 }

@@ -81,6 +81,11 @@ impl SnapshotDir {
         dir
     }
 
+    /// One that holds nothing, and is nowhere.
+    pub(crate) fn none() -> Self {
+        Self::new(PathBuf::new(), Manifest { meta: SnapshotMeta::default(), files: Vec::new() })
+    }
+
     /// Which state it holds.
     pub fn meta(&self) -> &SnapshotMeta {
         &self.0.manifest.meta
@@ -163,7 +168,18 @@ impl Snapshots {
     ) -> io::Result<SnapshotDir> {
         let path = self.root.join("building");
         files::remove_if_there(&path)?;
-        std::fs::create_dir(&path)?;
+        // What is half made would keep files that the state machine gives up.
+        self.build_in(&path, checkpointer, applied_in)
+            .or_else(|error| files::remove_if_there(&path).and(Err(error)))
+    }
+
+    fn build_in(
+        &self,
+        path: &Path,
+        checkpointer: Checkpointer,
+        applied_in: fn(&Path) -> io::Result<Option<Bytes>>,
+    ) -> io::Result<SnapshotDir> {
+        std::fs::create_dir(path)?;
         let data = path.join(DATA);
         checkpointer(&data)?;
         let applied = applied_in(&data)?.as_ref().map(Applied::decode).transpose()?;
@@ -174,7 +190,7 @@ impl Snapshots {
         let known = self.current();
         let known = known.as_ref().map(|dir| (dir.data(), dir.manifest()));
         let manifest = Manifest { meta, files: files::describe(&data, known)? };
-        self.publish(&path, manifest)
+        self.publish(path, manifest)
     }
 
     /// Makes a snapshot that arrived the current one. Returns a copy for the state machine, to be given
