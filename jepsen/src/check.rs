@@ -174,9 +174,15 @@ impl Case {
     }
 }
 
+/// The smallest value that a share `q` of all does not exceed.
+pub fn quantile(sorted: &[u64], q: f64) -> Option<u64> {
+    let rank = (q * sorted.len() as f64).ceil() as usize;
+    sorted.get(rank.clamp(1, sorted.len().max(1)) - 1).copied()
+}
+
 /// Quantiles of milliseconds.
 fn quantiles(mut values: Vec<u64>) -> Json {
     values.sort_unstable();
-    let at = |part: usize| values.get((values.len().max(1) - 1) * part / 100);
-    json!({ "p50": at(50), "p95": at(95), "p99": at(99), "max": at(100) })
+    let at = |q| quantile(&values, q);
+    json!({ "p50": at(0.5), "p95": at(0.95), "p99": at(0.99), "max": at(1.0) })
 }

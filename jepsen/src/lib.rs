@@ -20,4 +20,5 @@ pub mod nemesis;
 pub mod report;
 pub mod run;
 pub mod tell;
+mod wait;
 pub mod workload;

@@ -5,6 +5,7 @@
 //! a connection that was never made is a refusal.
 
 use super::{PATIENCE, Trouble};
+use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 
@@ -79,55 +80,10 @@ fn trouble(error: &ureq::Error) -> Trouble {
     if refused { Trouble::Refused(error.to_string()) } else { Trouble::Unknown(error.to_string()) }
 }
 
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-
 fn encode(text: &str) -> String {
-    let mut encoded = String::new();
-    for group in text.as_bytes().chunks(3) {
-        let bits = group.iter().fold(0_u32, |bits, byte| bits << 8 | u32::from(*byte));
-        let bits = bits << (8 * (3 - group.len()));
-        for place in 0..4 {
-            let digit = ALPHABET[(bits >> (18 - 6 * place)) as usize & 63];
-            encoded.push(if place <= group.len() { char::from(digit) } else { '=' });
-        }
-    }
-    encoded
+    BASE64_STANDARD.encode(text)
 }
 
 fn decode(text: &str) -> Option<String> {
-    let mut bytes = Vec::new();
-    for group in text.trim_end_matches('=').as_bytes().chunks(4) {
-        let mut bits = 0_u32;
-        for place in 0..4 {
-            let digit = match group.get(place) {
-                Some(byte) => ALPHABET.iter().position(|digit| digit == byte)?,
-                None => 0,
-            };
-            bits = bits << 6 | u32::try_from(digit).ok()?;
-        }
-        bytes.extend_from_slice(&bits.to_be_bytes()[1..group.len()]);
-    }
-    String::from_utf8(bytes).ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn base64_is_that_of_rfc_4648() {
-        let vectors = [
-            ("", ""),
-            ("f", "Zg=="),
-            ("fo", "Zm8="),
-            ("foo", "Zm9v"),
-            ("foob", "Zm9vYg=="),
-            ("foobar", "Zm9vYmFy"),
-        ];
-        for (text, encoded) in vectors {
-            assert_eq!(encode(text), encoded);
-            assert_eq!(decode(encoded).as_deref(), Some(text));
-        }
-        assert_eq!(decode("?"), None);
-    }
+    String::from_utf8(BASE64_STANDARD.decode(text).ok()?).ok()
 }

@@ -1,4 +1,4 @@
-//! Membership of a cluster of Talus, by its administration over HTTP.
+//! What an operator asks of a cluster of Talus, mostly over HTTP: membership, metrics, snapshots.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -9,12 +9,17 @@ use serde_json::Value;
 use super::http::{self, Request};
 use super::{Cluster, Problem};
 use crate::check::crashes;
+use crate::client::{Client, Reply, Trouble};
+use crate::wait::retry_for;
 
 /// Longer than most changes take, and shorter than a fault lasts.
 const PATIENCE: Duration = Duration::from_secs(6);
 
 /// For a node that may well be unable to answer.
 const SHORT: Duration = Duration::from_secs(2);
+
+/// How long all may take to be well after a fault.
+const WELL_MAX: Duration = Duration::from_secs(10);
 
 /// A member of the cluster, as others see it.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -94,6 +99,32 @@ impl Cluster {
             };
         }
         Ok(members)
+    }
+
+    /// Waits until every node is a healthy member: what goes wrong then is not of an earlier fault.
+    pub fn wait_until_well(&self) -> Result<(), Problem> {
+        retry_for(WELL_MAX, || {
+            let members = self.members()?;
+            let are_well = members.iter().all(|member| member.state == "healthy");
+            match are_well && members.len() == self.nodes() as usize {
+                true => Ok(()),
+                false => Err(Problem::new("all was not well before", format!("{members:?}"))),
+            }
+        })
+    }
+
+    /// One of the node's metrics.
+    pub fn metric(&self, node: u32, name: &str) -> Result<f64, Problem> {
+        let text = self.ask_within(node, "/metrics", &Request::Get, SHORT)?;
+        let value = text.as_str().and_then(|text| http::metric(text, name));
+        value.ok_or_else(|| Problem::new(format!("node {node}"), format!("has no metric {name}")))
+    }
+
+    /// One command of a client that no history knows, on a connection of its own.
+    pub fn command(&self, node: u32, words: &[&str]) -> Result<Reply, Trouble> {
+        let at = self.redis(node);
+        let written = self.network().among_clients(|| Client::connect(at)?.write(words));
+        written.unwrap_or_else(|error| Err(Trouble::Refused(error.to_string())))
     }
 
     /// The newest id of the node.

@@ -8,12 +8,13 @@
 use std::fs::{self, File};
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
 use super::guard::MOUNTS;
 use super::{Problem, tool};
+use crate::wait::retry_for;
 
 /// Nothing becomes durable by luck: neither by the journal's timer nor by a rename.
 const OPTIONS: &str = "loop,noatime,noauto_da_alloc,commit=300";
@@ -95,7 +96,8 @@ impl Store {
     /// The power comes back. Nobody may use the file system.
     pub fn power_on(&self) -> Result<(), Problem> {
         let Self::Ext4 { mount, .. } = self else { return Ok(()) };
-        patiently(|| tool::insist(tool::command("umount").arg(mount)))?;
+        // A mount may be in use a moment longer than the processes on it.
+        retry_for(Duration::from_secs(5), || tool::insist(tool::command("umount").arg(mount)))?;
         self.mount()
     }
 
@@ -135,16 +137,4 @@ impl Store {
 /// Cuts the power of all of them at one moment.
 pub fn cut_power<'a>(stores: impl Iterator<Item = &'a Path>) -> Result<(), Problem> {
     tool::insist(tool::command("perl").args(["-e", CUT]).args(stores)).map(drop)
-}
-
-/// A mount may be in use a moment longer than the processes on it, and so may its loop device.
-fn patiently(mut attempt: impl FnMut() -> Result<String, Problem>) -> Result<(), Problem> {
-    let begun = Instant::now();
-    loop {
-        match attempt() {
-            Err(_) if begun.elapsed() < Duration::from_secs(5) => {}
-            outcome => return outcome.map(drop),
-        }
-        std::thread::sleep(Duration::from_millis(50));
-    }
 }

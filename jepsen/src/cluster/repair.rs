@@ -10,11 +10,10 @@ use super::network::Conditions;
 use super::sampler::Sampler;
 use super::{Cluster, Problem, http};
 use crate::check::crashes;
+use crate::wait::retry;
 
 /// How long the readmission of all who have to begin anew may take.
 const HEAL_MAX: Duration = Duration::from_secs(30);
-/// Between two rounds.
-const PAUSE: Duration = Duration::from_millis(200);
 /// A node that ended so often at its start is one that refuses.
 const STARTS_MAX: u32 = 2;
 
@@ -74,16 +73,9 @@ impl Cluster {
     /// Waits until every node is up, ready and a voter, and nobody else is a member.
     pub fn settle(&self, deadline: Instant) -> Result<(), Problem> {
         let mut starts = vec![0; self.spare() as usize + 1];
-        loop {
-            let Err(problem) = self.settle_once(&mut starts) else {
-                self.note_members(crashes::SETTLED);
-                return Ok(());
-            };
-            if Instant::now() > deadline {
-                return Err(problem);
-            }
-            std::thread::sleep(PAUSE);
-        }
+        retry(deadline, || self.settle_once(&mut starts))?;
+        self.note_members(crashes::SETTLED);
+        Ok(())
     }
 
     fn settle_once(&self, starts: &mut [u32]) -> Result<(), Problem> {

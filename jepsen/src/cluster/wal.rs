@@ -79,35 +79,13 @@ fn walk(bytes: &[u8], seal: u32) -> (Vec<usize>, usize) {
 fn whole(bytes: &[u8], seal: u32) -> Option<usize> {
     let length = RECORD_HEADER_BYTES.checked_add(u32_at(bytes, 4)? as usize)?;
     let is_record = bytes.get(13..16)? == RECORD_FORMAT_AND_MAGIC;
-    let sum = crc32(bytes.get(4..length)?) ^ seal;
+    let sum = crc32fast::hash(bytes.get(4..length)?) ^ seal;
     (is_record && u32_at(bytes, 0)? == sum).then(|| length.next_multiple_of(8))
 }
 
 fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
     Some(u32::from_le_bytes(bytes.get(at..at + 4)?.try_into().ok()?))
 }
-
-/// The CRC-32 of zip and Ethernet.
-fn crc32(bytes: &[u8]) -> u32 {
-    let step = |sum: u32, byte: &u8| (sum >> 8) ^ CRC[(sum as u8 ^ byte) as usize];
-    !bytes.iter().fold(!0, step)
-}
-
-/// What each byte adds to the sum.
-const CRC: [u32; 256] = {
-    let mut table = [0; 256];
-    let mut at = 0;
-    while at < table.len() {
-        let (mut sum, mut bit) = (at as u32, 0);
-        while bit < 8 {
-            sum = (sum >> 1) ^ (0xedb8_8320 & (sum & 1).wrapping_neg());
-            bit += 1;
-        }
-        table[at] = sum;
-        at += 1;
-    }
-    table
-};
 
 impl Tail {
     /// Writes the first part of a record behind the last one, as a write does that was cut short.

@@ -12,8 +12,6 @@ use crate::client::encode;
 use crate::cluster::http::Request;
 use crate::cluster::{Cluster, Problem, Role};
 
-/// How long all may take to be well before it begins: what is wrong before is of another fault.
-const WELL_MAX: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(200);
 /// So long a node may be out of reach: it is asked within some 700 ms, and may wait for a processor.
 const LOST_MAX: Duration = Duration::from_secs(2);
@@ -27,7 +25,7 @@ pub(super) fn costly(cluster: &Cluster, cost: Cost) -> Result<Effect<'_>, Proble
     if !cluster.is_talus() {
         return Err(Problem::new("unsupported", "the others may well suffer by it"));
     }
-    wait_until_well(cluster)?;
+    cluster.wait_until_well()?;
     let (at, begun) = (leader(cluster)?, Instant::now());
     let effect = Effect::of(cost.name(), &[at], move || clear(cluster));
     Ok(effect.driven(move |until| {
@@ -38,24 +36,6 @@ pub(super) fn costly(cluster: &Cluster, cost: Cost) -> Result<Effect<'_>, Proble
             suffered.and(asked.join().unwrap_or_else(panicked))
         })
     }))
-}
-
-fn wait_until_well(cluster: &Cluster) -> Outcome {
-    let begun = Instant::now();
-    loop {
-        let members = cluster.members()?;
-        let unwell = members.iter().find(|member| member.state != "healthy");
-        match unwell {
-            None if members.len() == cluster.nodes() as usize => return Ok(()),
-            _ if begun.elapsed() > WELL_MAX => {
-                return Err(Problem::new(
-                    "costly",
-                    format!("all was not well before: {members:?}"),
-                ));
-            }
-            _ => std::thread::sleep(PAUSE),
-        }
-    }
 }
 
 /// Looks whether anybody suffers; the first who does is a finding.

@@ -13,6 +13,7 @@ use super::fault::{Damage, Who};
 use crate::cluster::http::Request;
 use crate::cluster::trace::Sync;
 use crate::cluster::{Cluster, Problem, disk, wal};
+use crate::wait::retry_for;
 
 type Installed<'a> = Result<Effect<'a>, Problem>;
 
@@ -146,15 +147,11 @@ fn expect_stranger(cluster: &Cluster, number: u32, id: Option<&u64>) -> Outcome 
         let what = "is the member that it was before its data were lost";
         return Err(Problem::impossible(format!("node {number} {what}")));
     }
-    let begun = Instant::now();
     // Another fault may have let it begin anew.
-    while cluster.node(number)?.is_damaged() {
-        match cluster.readmit(number) {
-            Err(problem) if begun.elapsed() > REFUSE_MAX => return Err(problem),
-            _ => std::thread::sleep(Duration::from_millis(50)),
-        }
-    }
-    Ok(())
+    retry_for(REFUSE_MAX, || {
+        let is_damaged = cluster.node(number)?.is_damaged();
+        if is_damaged { cluster.readmit(number) } else { Ok(()) }
+    })
 }
 
 /// With a power cut, half of what it took comes back; without one, half a record is added.

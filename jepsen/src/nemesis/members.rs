@@ -12,6 +12,7 @@ use super::effect::{Effect, Outcome, Until, all, each, leader};
 use super::fault::Churn;
 use super::links;
 use crate::cluster::{Cluster, Problem};
+use crate::wait::retry_for;
 
 type Installed<'a> = Result<Effect<'a>, Problem>;
 
@@ -108,13 +109,9 @@ fn replace(cluster: &Cluster, node: u32) -> Installed<'_> {
 
 /// Only a learner can take the place of a member, and a newcomer asks for a vote by itself.
 fn demote_spare(cluster: &Cluster) -> Outcome {
-    let (spare, begun) = (cluster.spare(), Instant::now());
-    while !cluster.member(spare)?.votes() {
-        if begun.elapsed() > JOIN_MAX {
-            return Err(Problem::new("replace", "the newcomer got no vote in time"));
-        }
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    let spare = cluster.spare();
+    let no_vote = || Problem::new("replace", "the newcomer got no vote in time");
+    retry_for(JOIN_MAX, || cluster.member(spare)?.votes().then_some(()).ok_or_else(no_vote))?;
     cluster.change_vote(spare, "demote")
 }
 

@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 use super::ballast;
 use super::effect::{Effect, Outcome, Until};
 use super::fault::Snapshots;
-use crate::cluster::http::{self, Request};
 use crate::cluster::{Cluster, Problem};
 
 type Installed<'a> = Result<Effect<'a>, Problem>;
@@ -76,7 +75,7 @@ fn come_back(cluster: &Cluster, node: u32, interrupt: bool, until: &Until<'_>) -
     }
     cluster.launch(node)?;
     wait_for(cluster, node, until, "installed no snapshot", || {
-        Ok(metric(cluster, node, "talus_snapshots_received_total").unwrap_or(0.0) > 0.0)
+        Ok(cluster.metric(node, "talus_snapshots_received_total").unwrap_or(0.0) > 0.0)
     })
 }
 
@@ -92,11 +91,11 @@ fn outrun(cluster: &Cluster, node: u32, needed: &mut Option<f64>) -> Outcome {
     let leader = leader.ok_or_else(|| Problem::new("ballast", "nobody leads"))?;
     let needed = match *needed {
         Some(needed) => needed,
-        None => *needed.insert(metric(cluster, leader, "talus_raft_last_log_index")?),
+        None => *needed.insert(cluster.metric(leader, "talus_raft_last_log_index")?),
     };
     ballast::write(cluster, leader)?;
     cluster.snapshot(leader)?;
-    let purged = metric(cluster, leader, "talus_raft_purged_index")?;
+    let purged = cluster.metric(leader, "talus_raft_purged_index")?;
     if purged > needed {
         return Ok(());
     }
@@ -129,12 +128,4 @@ fn wait_for(
         std::thread::sleep(Duration::from_millis(5));
     }
     Ok(())
-}
-
-fn metric(cluster: &Cluster, node: u32, name: &str) -> Result<f64, Problem> {
-    let (at, agent) = (cluster.http(node), http::agent(Duration::from_secs(1)));
-    let ask = || http::ask(&agent, at, "/metrics", &Request::Get);
-    let asked = cluster.network().among_clients(ask)?;
-    let (_, text) = asked.map_err(|error| Problem::new(at, error))?;
-    http::metric(&text, name).ok_or_else(|| Problem::new(at, format!("has no metric {name}")))
 }

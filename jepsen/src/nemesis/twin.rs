@@ -13,9 +13,10 @@ use std::time::{Duration, Instant};
 use super::effect::{Effect, Outcome, Until, all};
 use super::fault::listed;
 use super::links;
-use crate::client::{Client, Reply, Trouble};
+use crate::client::{Reply, Trouble};
 use crate::cluster::{Cluster, Problem};
 use crate::history::Value;
+use crate::wait::retry_for;
 
 const PAUSE: Duration = Duration::from_millis(100);
 /// How long nodes may take to serve that were started.
@@ -96,32 +97,18 @@ fn end(cluster: &Cluster, with: &[u32], rest: &[u32]) -> Outcome {
     all(with, |node| cluster.launch(node))
 }
 
-fn write(cluster: &Cluster, node: u32, words: &[&str]) -> Result<Reply, Trouble> {
-    let at = cluster.redis(node);
-    let written = cluster.network().among_clients(|| Client::connect(at)?.write(words));
-    written.unwrap_or_else(|error| Err(Trouble::Refused(error.to_string())))
-}
-
 /// Tries with these nodes in turn, until one does it.
 fn insist(cluster: &Cluster, nodes: &[u32], words: &[&str]) -> Result<Reply, Problem> {
-    let begun = Instant::now();
-    for node in nodes.iter().cycle() {
-        match write(cluster, *node, words) {
-            Ok(reply) => return Ok(reply),
-            Err(trouble) if begun.elapsed() > READY_MAX => {
-                return Err(Problem::new("twin", trouble));
-            }
-            Err(_) => std::thread::sleep(PAUSE),
-        }
-    }
-    Err(Problem::new("twin", "there are no nodes"))
+    let mut nodes = nodes.iter().cycle();
+    let attempt = || cluster.command(*nodes.next().unwrap_or(&1), words);
+    retry_for(READY_MAX, attempt).map_err(|trouble| Problem::new("twin", trouble))
 }
 
 /// Adds by the copy, while it is there.
 fn count(cluster: &Cluster, tally: &Tally, until: &Until<'_>) -> Outcome {
     let spare = cluster.spare();
     while until.sleep(PAUSE) && cluster.node(spare)?.runs() {
-        let outcome = write(cluster, spare, &["INCR", KEY]);
+        let outcome = cluster.command(spare, &["INCR", KEY]);
         tally.acknowledged.fetch_add(outcome.is_ok().into(), Ordering::SeqCst);
         let possible = matches!(outcome, Ok(_) | Err(Trouble::Unknown(_)));
         tally.possible.fetch_add(possible.into(), Ordering::SeqCst);

@@ -107,12 +107,6 @@ pub fn word(outcome: Kind) -> &'static str {
     ["ok", "fail", "info"][place(outcome)]
 }
 
-/// The smallest value that a share `q` of all does not exceed.
-pub fn quantile(sorted: &[u64], q: f64) -> Option<u64> {
-    let rank = (q * sorted.len() as f64).ceil() as usize;
-    sorted.get(rank.clamp(1, sorted.len().max(1)) - 1).copied()
-}
-
 /// Whether an operation changes what is stored, so that it needs a leader and a majority.
 pub fn writes(invoked: &Event) -> bool {
     match invoked.f.strip_prefix("final-").unwrap_or(&invoked.f) {

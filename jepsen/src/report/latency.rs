@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
 use super::chart::{Chart, Key};
-use super::facts::{Facts, OUTCOMES, quantile, word};
+use super::facts::{Facts, OUTCOMES, word};
 use super::markup::Px;
 use super::scale::{Scale, grouped, nice, seconds, span};
+use crate::check::quantile;
 use crate::history::{Kind, Operation};
 
 /// Shapes by `f`: a disc, a triangle, a cross, a bar, a diamond, a plus and a box.

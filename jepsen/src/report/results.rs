@@ -7,11 +7,11 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::Summary;
-use super::facts::{Facts, quantile};
+use super::facts::Facts;
 use super::faults::{self, Band, Cost};
 use super::leadership::{Leader, Learner, leaders, learners};
 use super::tally::Figures;
-use crate::check::Verdict;
+use crate::check::{Verdict, quantile};
 
 /// All of it.
 #[derive(Serialize)]

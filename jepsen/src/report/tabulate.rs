@@ -10,11 +10,10 @@ use std::fmt::Write;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::facts::quantile;
 use super::results::{Fault, Finished};
 use super::table;
 use super::tally::{Figures, Tally};
-use crate::check::Verdict;
+use crate::check::{Verdict, quantile};
 
 const RESULTS: &str = "results.json";
 /// What a run has from its beginning.

@@ -2,11 +2,11 @@
 
 use serde_json::json;
 
-use super::facts::{Facts, quantile, writes};
+use super::facts::{Facts, writes};
 use super::faults::{self, Cost};
 use super::leadership::{Stretch, leaders, learners, rivals, stretches};
 use super::{Summary, text};
-use crate::check::{Finding, Verdict};
+use crate::check::{Finding, Verdict, quantile};
 use crate::cluster::{Role, Sample};
 use crate::history::{Event, History, Kind, Process, Value};
 

@@ -2,12 +2,12 @@
 
 use std::fmt::Write;
 
-use super::facts::{Facts, quantile, word};
+use super::facts::{Facts, word};
 use super::faults;
 use super::markup::shorten;
 use super::scale::{clock, grouped, span};
 use super::{Summary, verdict};
-use crate::check::{Finding, Verdict};
+use crate::check::{Finding, Verdict, quantile};
 use crate::history::{History, Operation, Process};
 
 const LINE_MAX: usize = 100;

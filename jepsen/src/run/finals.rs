@@ -4,6 +4,7 @@
 use super::clients::{Lane, Load};
 use crate::client::Trouble;
 use crate::client::seat::{Addresses, Seat};
+use crate::wait::retry;
 use crate::workload::{Invocation, verify};
 use std::time::{Duration, Instant};
 
@@ -11,7 +12,6 @@ use std::time::{Duration, Instant};
 const CONVERGENCE: Duration = Duration::from_secs(30);
 /// A node that answers must have answered everything within this.
 const ANSWERS: Duration = Duration::from_secs(60);
-const AGAIN: Duration = Duration::from_millis(100);
 
 /// Waits until all nodes serve, and has the workload write what must be there first.
 pub fn prepare(load: &Load<'_>) -> Result<(), String> {
@@ -37,27 +37,15 @@ pub fn converge_within(
     let deadline = begun + limit;
     for node in 1..=addresses.nodes() {
         let mut seat = Seat::pinned(addresses, node);
-        until(deadline, || seat.probe())
+        retry(deadline, || seat.probe())
             .map_err(|trouble| format!("node {node} does not serve: {trouble}"))?;
     }
     let seat = Seat::pinned(addresses, 1);
     if digests {
-        until(deadline, || verify::digest(&seat, true).map(drop))
+        retry(deadline, || verify::digest(&seat, true).map(drop))
             .map_err(|trouble| format!("replicas are missing: {trouble}"))?;
     }
     Ok(begun.elapsed())
-}
-
-fn until(
-    deadline: Instant,
-    mut attempt: impl FnMut() -> Result<(), Trouble>,
-) -> Result<(), Trouble> {
-    loop {
-        match attempt() {
-            Err(_) if Instant::now() < deadline => std::thread::sleep(AGAIN),
-            done => return done,
-        }
-    }
 }
 
 /// Asks every node for everything, and the last one for the digests of all too.
@@ -84,14 +72,11 @@ fn insist(
     node: u32,
     deadline: Instant,
 ) -> Result<(), String> {
-    loop {
-        match lane.carry_out(operation) {
-            Ok(_) => return Ok(()),
-            Err(trouble @ Trouble::Impossible(_)) => return Err(trouble.to_string()),
-            Err(trouble) if Instant::now() > deadline => {
-                return Err(format!("node {node} does not answer {}: {trouble}", operation.f));
-            }
-            Err(_) => std::thread::sleep(AGAIN),
-        }
-    }
+    let answered = retry(deadline, || match lane.carry_out(operation) {
+        Ok(_) => Ok(Ok(())),
+        // No later answer makes up for it.
+        Err(trouble @ Trouble::Impossible(_)) => Ok(Err(trouble.to_string())),
+        Err(trouble) => Err(format!("node {node} does not answer {}: {trouble}", operation.f)),
+    });
+    answered.flatten()
 }

@@ -7,7 +7,7 @@
 
 use super::suite::{self, Job, Line, job};
 use super::{Config, Outcome, account};
-use crate::check::Verdict;
+use crate::check::{Verdict, quantile};
 use crate::report::table;
 use std::collections::BTreeSet;
 use std::sync::atomic::AtomicBool;
@@ -191,7 +191,7 @@ impl Trial {
         let mut seconds: Vec<u64> =
             self.caught().map(|outcome| outcome.duration.as_secs()).collect();
         seconds.sort_unstable();
-        seconds.get(seconds.len() / 2).copied()
+        quantile(&seconds, 0.5)
     }
 }
 

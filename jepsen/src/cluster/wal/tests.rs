@@ -13,7 +13,7 @@ fn record(kind: u8, body: &[u8], seal: u32) -> Vec<u8> {
     out.extend([0, 0, 0, 0, kind]);
     out.extend(RECORD_FORMAT_AND_MAGIC);
     out.extend(body);
-    let sum = crc32(&out[4..]) ^ seal;
+    let sum = crc32fast::hash(&out[4..]) ^ seal;
     out[..4].copy_from_slice(&sum.to_le_bytes());
     out.resize(out.len().next_multiple_of(8), 0);
     out
@@ -58,7 +58,6 @@ fn the_newest_segment_is_the_last_with_records_of_its_own() {
     let tail = newest(dir.path()).unwrap();
     assert!(tail.path.ends_with("00000002.wal"));
     assert_eq!((tail.records.len(), tail.end), (5, 64 + 5 * 32));
-    assert_eq!(crc32(b"123456789"), 0xcbf4_3926);
 }
 
 #[test]
