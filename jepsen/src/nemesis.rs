@@ -70,7 +70,7 @@ impl Needs {
 fn means(fault: &str) -> Option<Means> {
     match fault {
         "power" | "disk-full" => Some(Means::Disks),
-        "clock" => Some(Means::Clocks),
+        "clock" | "clock-ahead" => Some(Means::Clocks),
         "cpu" => Some(Means::Shares),
         "fsync-error" | "slow-fsync" => Some(Means::Traces),
         "delay" => Some(Means::Queues),

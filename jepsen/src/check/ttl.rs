@@ -15,6 +15,9 @@
 //! that had jumped forward leaves log time ahead of all. Then that counts on, a tenth slower than
 //! time passes, and stands still while nobody leads, as in the restart before the last reads. So
 //! much later a key may go from the first wrong clock on. The rest must hold under any clock.
+//!
+//! All of that is of the fault `clock`. Under `clock-ahead` the clocks of a majority are right, and
+//! nothing is excused.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -82,6 +85,8 @@ struct Read<'a> {
 struct Clocks {
     /// Some clock was wrong.
     wrong: Times,
+    /// That, or nodes may not have heard yet that it is right again.
+    unsettled: Times,
     /// Something else was, and perhaps nobody led.
     troubled: Times,
 }
@@ -92,13 +97,14 @@ impl Clocks {
         let (clocks, others): (Vec<_>, Vec<_>) =
             faults.iter().partition(|fault| fault.name == "clock");
         Self {
-            wrong: Times::of(clocks.into_iter(), Duration::ZERO),
+            wrong: Times::of(clocks.iter().copied(), Duration::ZERO),
+            unsettled: Times::of(clocks.into_iter(), availability::RECOVERY_MAX),
             troubled: Times::of(others.into_iter(), availability::RECOVERY_MAX),
         }
     }
 
     fn were_right(&self, from: u64, to: u64) -> bool {
-        self.wrong.within(from, to) == 0
+        self.unsettled.within(from, to) == 0
     }
 
     /// How many milliseconds later than it should a key may go that was set then and seen there.

@@ -6,6 +6,12 @@ use rand::seq::{IndexedRandom, SliceRandom};
 
 use super::fault::{Churn, Clock, Cost, Damage, Fault, Partition, Snapshots, Who};
 
+const DAY: i64 = 86_400;
+/// Beside another fault nobody could tell whose doing it is.
+const ALONE: &[&str] = &["costly", "twin"];
+/// Pairs that share no cycle: the second could make a wrong clock that of a majority.
+const APART: [[&str; 2]; 2] = [["clock-ahead", "clock"], ["clock-ahead", "member"]];
+
 /// Whether a snapshot that is drawn is installed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Install {
@@ -28,6 +34,8 @@ pub struct Scope {
     /// In liveness mode: whether a fault is drawn that leaves no room for others.
     full: bool,
     install: Install,
+    /// The names of the faults that this cycle has.
+    drawn: Vec<&'static str>,
 }
 
 impl Scope {
@@ -40,7 +48,8 @@ impl Scope {
             true => (Vec::new(), minority),
             false => (all[..minority].to_vec(), 0),
         };
-        Self { all, liveness, victims, leaders, full: false, install: Install::Maybe }
+        let (install, drawn) = (Install::Maybe, Vec::new());
+        Self { all, liveness, victims, leaders, full: false, install, drawn }
     }
 
     /// Whether snapshots are installed.
@@ -57,22 +66,24 @@ impl Scope {
 
     /// A fault of that name, if the budget has room for it. Room for the `first` there always is.
     pub fn draw(&mut self, name: &str, first: bool, rng: &mut ChaCha8Rng) -> Option<Fault> {
-        if self.full {
+        let clashes =
+            |other: &&str| APART.contains(&[name, other]) || APART.contains(&[other, name]);
+        if self.full || self.drawn.iter().any(clashes) {
             return None;
         }
-        // Beside another fault nobody could tell whose doing it is.
-        let stands_alone = ["costly", "twin"].contains(&name)
+        let stands_alone = ALONE.contains(&name)
             || self.liveness && ["member", "transfer", "failover"].contains(&name);
         if stands_alone && !first {
             return None;
         }
         self.full = stands_alone;
         let broken_leaders = self.victims.is_empty() && self.leaders == 0;
-        let breaks = !["clock", "member", "transfer", "failover", "costly"].contains(&name);
+        let breaks =
+            !["clock", "clock-ahead", "member", "transfer", "failover", "costly"].contains(&name);
         if self.liveness && broken_leaders && breaks {
             return None;
         }
-        self.fault(name, rng)
+        self.fault(name, rng).inspect(|fault| self.drawn.push(fault.name()))
     }
 
     fn fault(&mut self, name: &str, rng: &mut ChaCha8Rng) -> Option<Fault> {
@@ -110,6 +121,7 @@ impl Scope {
             // Which one the plan says: each has its turn.
             "costly" => Fault::Costly(Cost::Transaction),
             "twin" => Fault::Twin { order: self.order(rng), beside: rng.random() },
+            "clock-ahead" => Fault::ClockAhead(pick(&[DAY, 3650 * DAY], rng)),
             _ => return None,
         })
     }

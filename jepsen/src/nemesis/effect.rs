@@ -126,6 +126,7 @@ pub fn install<'a>(fault: &'a Fault, cluster: &'a Cluster) -> Result<Effect<'a>,
         Fault::Snapshot(snapshots) => snapshots::snapshot(cluster, snapshots),
         Fault::Costly(cost) => costly::costly(cluster, *cost),
         Fault::Twin { order, beside } => twin::twin(cluster, order, *beside),
+        Fault::ClockAhead(seconds) => processes::clock_ahead(cluster, *seconds),
     }
 }
 

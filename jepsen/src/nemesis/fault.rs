@@ -224,10 +224,12 @@ pub enum Fault {
         /// Whether the node itself runs.
         beside: bool,
     },
+    /// The leader's wall clock is so many seconds ahead, and all others are right.
+    ClockAhead(i64),
 }
 
 /// All faults: names as events and command lines have them, and what each does, for people.
-pub const KINDS: [(&str, &str); 22] = [
+pub const KINDS: [(&str, &str); 23] = [
     ("partition", "cuts links between nodes, both ways or one, for good or on and off"),
     ("kill", "kills processes (-9) and starts them again"),
     ("failover", "kills the leader (-9), and nothing else"),
@@ -250,6 +252,7 @@ pub const KINDS: [(&str, &str); 22] = [
     ("outage", "kills all processes (-9) and starts a majority of them before the rest"),
     ("costly", "lets a client ask for what takes long; nobody else may suffer by it"),
     ("twin", "starts a copy of a node's data beside the node, or instead of it"),
+    ("clock-ahead", "sets the leader's clock far ahead, and no other: nothing may expire by it"),
 ];
 
 /// Only their names.
@@ -289,6 +292,7 @@ impl Fault {
             Self::Snapshot(_) => "snapshot",
             Self::Costly(_) => "costly",
             Self::Twin { .. } => "twin",
+            Self::ClockAhead(_) => "clock-ahead",
         }
     }
 
@@ -321,9 +325,10 @@ impl Fault {
             Self::Partition(Partition::Flapping { nodes, .. }) => Some(Who::Nodes(nodes.clone())),
             Self::Snapshot(Snapshots::Installed(on) | Snapshots::Interrupted(on)) => node(on),
             // A wrong wall clock keeps nobody from serving, nor does a snapshot or a client.
-            Self::Clock { .. } | Self::Snapshot(Snapshots::Taken) | Self::Costly(_) => {
-                Some(Who::Nodes(Vec::new()))
-            }
+            Self::Clock { .. }
+            | Self::ClockAhead(_)
+            | Self::Snapshot(Snapshots::Taken)
+            | Self::Costly(_) => Some(Who::Nodes(Vec::new())),
             Self::Partition(Partition::Ring(_) | Partition::Bridge(_))
             | Self::Outage(_)
             | Self::Twin { .. }

@@ -36,6 +36,8 @@ const REST: Duration = Duration::from_secs(5);
 const FAULTS_MAX: usize = 3;
 /// In these nobody serves for a while.
 const DARK: [&str; 2] = ["outage", "twin"];
+/// The others have to make up for whom these break.
+const OF_A_MINORITY: &[&str] = &["wipe", "clock-ahead"];
 
 /// A fault with its time.
 #[derive(Debug, Clone, PartialEq)]
@@ -68,8 +70,8 @@ impl Plan {
         if liveness && nodes < 3 && !wanted.is_empty() {
             return Err(format!("of {nodes} nodes none can be broken so that a majority is whole"));
         }
-        if nodes < 3 && wanted.contains(&"wipe") {
-            return Err(format!("of {nodes} nodes none can lose its data so that they are whole"));
+        if let Some(name) = OF_A_MINORITY.iter().find(|name| nodes < 3 && wanted.contains(name)) {
+            return Err(format!("{name} is of a minority, and {nodes} nodes have none"));
         }
         if let Some(name) = DARK.iter().find(|name| liveness && wanted.contains(name)) {
             return Err(format!("in {name} no majority is whole"));

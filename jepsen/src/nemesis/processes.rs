@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::effect::{Effect, Outcome, all, each, resolve};
+use super::effect::{Effect, Outcome, all, each, leader, resolve};
 use super::fault::{Clock, Who};
 use crate::cluster::{Cluster, Problem, TERM_MAX, clock};
 
@@ -72,6 +72,16 @@ pub(super) fn cpu<'a>(cluster: &'a Cluster, who: &Who, percent: u64) -> Installe
     let nodes = each(&resolve(cluster, who)?, |node| cluster.starve(node, Some(percent)))?;
     let kind = format!("percent-{percent}");
     Ok(Effect::of(&kind, &nodes.clone(), move || all(&nodes, |node| cluster.starve(node, None))))
+}
+
+/// Checkers know nothing of it, and so excuse nothing: the clocks of a majority are right.
+pub(super) fn clock_ahead(cluster: &Cluster, seconds: i64) -> Installed<'_> {
+    if cluster.members()?.iter().filter(|member| member.votes()).count() < 3 {
+        return Err(Problem::new("clock-ahead", "too few voters to outvote a clock"));
+    }
+    let node = leader(cluster)?;
+    let set = move |seconds| Ok(clock::set(&cluster.clock(node)?, seconds)?);
+    set(seconds).map(|()| Effect::of(&format!("jump{seconds:+}"), &[node], move || set(0)))
 }
 
 pub(super) fn clock<'a>(cluster: &'a Cluster, who: &Who, how: &'a Clock) -> Installed<'a> {

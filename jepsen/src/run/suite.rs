@@ -132,6 +132,8 @@ pub const FULL: &[Job] = &[
     job("random", &["torn-tail", "wipe", "term"], 3, 60),
     job("random", &["slow", "slow-fsync", "failover"], 3, 60),
     job("random", &["outage"], 3, 40),
+    job("ttl", &["clock-ahead"], 3, 30),
+    job("ttl", &["clock-ahead", "kill", "partition"], 5, 45),
 ];
 
 /// Systems of which it is known how they fare, and which checker finds fault with them: a harness

@@ -15,6 +15,8 @@ use rand::rngs::ChaCha8Rng;
 const LIMITS: Limits = Limits { active: 6, uses_max: 300, unknown_max: 1 };
 const LIFE_MIN_MS: f64 = 20.0;
 const LIFE_MAX_MS: f64 = 2000.0;
+/// Some keys outlive their run, so that time cannot jump at any moment of it without one missing.
+const LIFE_LONG_MS: i64 = 1_800_000;
 
 /// See the module.
 #[derive(Debug)]
@@ -32,7 +34,8 @@ impl Workload for Ttl {
     fn next(&self, _process: u64, rng: &mut ChaCha8Rng) -> Invocation {
         // Each order of magnitude as likely, so that some keys expire before they are set again.
         let life = LIFE_MIN_MS * (LIFE_MAX_MS / LIFE_MIN_MS).powf(rng.random());
-        let (sets, life) = (rng.random_bool(0.1), life as i64);
+        let life = if rng.random_ratio(1, 4) { LIFE_LONG_MS } else { life as i64 };
+        let sets = rng.random_bool(0.1);
         self.keys.pick(rng, |key, _| {
             key.used();
             if sets {

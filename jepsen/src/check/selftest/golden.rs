@@ -229,6 +229,7 @@ pub(super) const HISTORIES: &[(&str, &str)] = golden! {
     "set-valid-unknown-add-seen-or-not.edn"
     "ttl-invalid-early-as-only-a-replaced-value-was-short.edn"
     "ttl-invalid-early-before-a-clock-jump.edn"
+    "ttl-invalid-early-while-the-clock-of-the-leader-is-ahead.edn"
     "ttl-invalid-early.edn"
     "ttl-invalid-late-long-after-a-clock-jump.edn"
     "ttl-invalid-late.edn"

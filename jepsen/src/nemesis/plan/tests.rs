@@ -9,7 +9,7 @@ const LONG: Duration = Duration::from_secs(600);
 
 /// All that can be done to so many nodes.
 fn all(nodes: u32, liveness: bool) -> Vec<String> {
-    let possible = NAMES.iter().filter(|name| nodes > 2 || **name != "wipe");
+    let possible = NAMES.iter().filter(|name| nodes > 2 || !OF_A_MINORITY.contains(name));
     let possible = possible.filter(|name| !liveness || !DARK.contains(name));
     possible.map(|name| (*name).to_owned()).collect()
 }
@@ -146,6 +146,17 @@ fn of_what_is_costly_each_kind_has_its_turn_and_the_worst_the_first() {
     let costs: Vec<Cost> = costs.take(Cost::ALL.len()).collect();
     assert_eq!(costs, Cost::ALL);
     assert_eq!(costs[0], Cost::Transaction);
+}
+
+#[test]
+fn nothing_makes_a_majority_of_the_clock_that_is_ahead() {
+    for (_, plan) in plans(false) {
+        let of = |name| plan.steps.iter().filter(move |step| step.fault.name() == name);
+        for ahead in of("clock-ahead") {
+            let is_apart = |step: &Step| step.end + REST <= ahead.start || step.start >= ahead.end;
+            assert!(of("clock").chain(of("member")).all(is_apart), "{ahead:?}");
+        }
+    }
 }
 
 /// How many nodes are broken at most while both this step and others last.
