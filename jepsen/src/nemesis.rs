@@ -23,6 +23,7 @@ mod links;
 mod members;
 mod plan;
 mod processes;
+mod room;
 mod snapshots;
 mod twin;
 
@@ -69,7 +70,7 @@ impl Needs {
 /// What of a machine the fault needs.
 fn means(fault: &str) -> Option<Means> {
     match fault {
-        "power" | "disk-full" => Some(Means::Disks),
+        "power" | "disk-full" | "disk-low" => Some(Means::Disks),
         "clock" | "clock-ahead" => Some(Means::Clocks),
         "cpu" => Some(Means::Shares),
         "fsync-error" | "slow-fsync" => Some(Means::Traces),

@@ -117,7 +117,20 @@ impl Store {
         Ok(taken)
     }
 
-    /// Whether that was done.
+    /// Takes the space that is free beyond so many bytes, in addition to what it took before.
+    pub fn leave(&self, bytes: u64) -> Result<(), Problem> {
+        if !self.has_power() {
+            return Err(Problem::new("disk-low", "the node has no file system of its own"));
+        }
+        let file = File::options().create(true).append(true).open(self.path().join(FILLER))?;
+        let (taken, more) = (file.metadata()?.len(), self.free_bytes().saturating_sub(bytes));
+        if more > 0 {
+            fallocate(file, FallocateFlags::empty(), taken, more).map_err(std::io::Error::from)?;
+        }
+        Ok(())
+    }
+
+    /// Whether either was done.
     pub fn is_filled(&self) -> bool {
         self.path().join(FILLER).exists()
     }

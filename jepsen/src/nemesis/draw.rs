@@ -5,10 +5,11 @@ use rand::rngs::ChaCha8Rng;
 use rand::seq::{IndexedRandom, SliceRandom};
 
 use super::fault::{Churn, Clock, Cost, Damage, Fault, Partition, Snapshots, Who};
+use super::room;
 
 const DAY: i64 = 86_400;
 /// Beside another fault nobody could tell whose doing it is.
-const ALONE: &[&str] = &["costly", "twin"];
+const ALONE: &[&str] = &["costly", "twin", "disk-low"];
 /// Pairs that share no cycle: the second could make a wrong clock that of a majority.
 const APART: [[&str; 2]; 2] = [["clock-ahead", "clock"], ["clock-ahead", "member"]];
 
@@ -122,6 +123,9 @@ impl Scope {
             "costly" => Fault::Costly(Cost::Transaction),
             "twin" => Fault::Twin { order: self.order(rng), beside: rng.random() },
             "clock-ahead" => Fault::ClockAhead(pick(&[DAY, 3650 * DAY], rng)),
+            "disk-low" => {
+                Fault::DiskLow { who: self.who(rng), left_bytes: pick(&room::LEFT_BYTES, rng) }
+            }
             _ => return None,
         })
     }

@@ -226,10 +226,17 @@ pub enum Fault {
     },
     /// The leader's wall clock is so many seconds ahead, and all others are right.
     ClockAhead(i64),
+    /// So little space is left that their data may not grow.
+    DiskLow {
+        /// On whom.
+        who: Who,
+        /// How little.
+        left_bytes: u64,
+    },
 }
 
 /// All faults: names as events and command lines have them, and what each does, for people.
-pub const KINDS: [(&str, &str); 23] = [
+pub const KINDS: [(&str, &str); 24] = [
     ("partition", "cuts links between nodes, both ways or one, for good or on and off"),
     ("kill", "kills processes (-9) and starts them again"),
     ("failover", "kills the leader (-9), and nothing else"),
@@ -253,6 +260,10 @@ pub const KINDS: [(&str, &str); 23] = [
     ("costly", "lets a client ask for what takes long; nobody else may suffer by it"),
     ("twin", "starts a copy of a node's data beside the node, or instead of it"),
     ("clock-ahead", "sets the leader's clock far ahead, and no other: nothing may expire by it"),
+    (
+        "disk-low",
+        "leaves disks little space: writes are refused, all else goes on without a restart",
+    ),
 ];
 
 /// Only their names.
@@ -293,6 +304,7 @@ impl Fault {
             Self::Costly(_) => "costly",
             Self::Twin { .. } => "twin",
             Self::ClockAhead(_) => "clock-ahead",
+            Self::DiskLow { .. } => "disk-low",
         }
     }
 
@@ -321,6 +333,7 @@ impl Fault {
             | Self::SlowFsync { who, .. }
             | Self::DiskFull(who)
             | Self::Wipe(who)
+            | Self::DiskLow { who, .. }
             | Self::TornTail { who, .. } => Some(who.clone()),
             Self::Partition(Partition::Flapping { nodes, .. }) => Some(Who::Nodes(nodes.clone())),
             Self::Snapshot(Snapshots::Installed(on) | Snapshots::Interrupted(on)) => node(on),

@@ -98,6 +98,9 @@ impl Plan {
         }
         plan.steps.sort_by_key(|step| step.start);
         plan.take_turns();
+        if !liveness {
+            plan.fill_all_disks(nodes);
+        }
         if plan.steps.is_empty() && !faults.is_empty() {
             return Err(format!("{duration:?} is too short for a fault"));
         }
@@ -113,6 +116,15 @@ impl Plan {
             _ => None,
         });
         costs.zip(Cost::ALL.into_iter().cycle()).for_each(|(cost, next)| *cost = next);
+    }
+
+    /// Every other time that disks are low, and the first, all of them are.
+    fn fill_all_disks(&mut self, nodes: u32) {
+        let low = self.steps.iter_mut().filter_map(|step| match &mut step.fault {
+            Fault::DiskLow { who, .. } => Some(who),
+            _ => None,
+        });
+        low.step_by(2).for_each(|who| *who = Who::Nodes((1..=nodes).collect()));
     }
 }
 

@@ -134,6 +134,8 @@ pub const FULL: &[Job] = &[
     job("random", &["outage"], 3, 40),
     job("ttl", &["clock-ahead"], 3, 30),
     job("ttl", &["clock-ahead", "kill", "partition"], 5, 45),
+    job("set", &["disk-low"], 3, 45),
+    live("append", &["disk-low"], 3, 30),
 ];
 
 /// Systems of which it is known how they fare, and which checker finds fault with them: a harness
