@@ -15,6 +15,7 @@ use crate::history::{Kind, Process, Recorder, Value};
 
 mod ballast;
 mod costly;
+mod crawl;
 mod disks;
 mod draw;
 mod effect;
@@ -94,7 +95,7 @@ pub fn requires(faults: &[String]) -> Needs {
     const CALM_ELECTIONS: [(&str, &str); 2] =
         [("raft.election_timeout_min_ms", "1000"), ("raft.election_timeout_max_ms", "2000")];
     let any = |names: &[&str]| faults.iter().any(|fault| names.contains(&fault.as_str()));
-    let mut settings = match (any(&["snapshot"]), any(&["disk-full"])) {
+    let mut settings = match (any(&["snapshot"]), any(&["disk-full", "crawl"])) {
         (true, _) => [&SHORT_LOG[..], &SLOW_SNAPSHOTS].concat(),
         (false, true) => SHORT_LOG.to_vec(),
         (false, false) => Vec::new(),

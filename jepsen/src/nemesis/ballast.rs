@@ -12,6 +12,8 @@ use crate::cluster::{Cluster, Problem};
 
 const KEYS: usize = 32;
 const VALUE_BYTES: usize = 64 << 10;
+/// What one call writes.
+pub const BYTES: usize = KEYS * VALUE_BYTES;
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// Writes two megabytes through the node.

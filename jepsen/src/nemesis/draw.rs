@@ -9,7 +9,7 @@ use super::room;
 
 const DAY: i64 = 86_400;
 /// Beside another fault nobody could tell whose doing it is.
-const ALONE: &[&str] = &["costly", "twin", "disk-low"];
+const ALONE: &[&str] = &["costly", "twin", "disk-low", "crawl"];
 /// Pairs that share no cycle: the second could make a wrong clock that of a majority.
 const APART: [[&str; 2]; 2] = [["clock-ahead", "clock"], ["clock-ahead", "member"]];
 
@@ -126,6 +126,10 @@ impl Scope {
             "disk-low" => {
                 Fault::DiskLow { who: self.who(rng), left_bytes: pick(&room::LEFT_BYTES, rng) }
             }
+            "crawl" => Fault::Crawl {
+                who: Who::Nodes(self.some(1, rng)),
+                bytes_per_s: pick(&[32 << 10, 128 << 10], rng),
+            },
             _ => return None,
         })
     }

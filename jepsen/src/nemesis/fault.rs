@@ -233,10 +233,17 @@ pub enum Fault {
         /// How little.
         left_bytes: u64,
     },
+    /// A follower gets far less than is written.
+    Crawl {
+        /// On whom, unless that one leads: then on the next.
+        who: Who,
+        /// How much it gets.
+        bytes_per_s: u64,
+    },
 }
 
 /// All faults: names as events and command lines have them, and what each does, for people.
-pub const KINDS: [(&str, &str); 24] = [
+pub const KINDS: [(&str, &str); 25] = [
     ("partition", "cuts links between nodes, both ways or one, for good or on and off"),
     ("kill", "kills processes (-9) and starts them again"),
     ("failover", "kills the leader (-9), and nothing else"),
@@ -264,6 +271,7 @@ pub const KINDS: [(&str, &str); 24] = [
         "disk-low",
         "leaves disks little space: writes are refused, all else goes on without a restart",
     ),
+    ("crawl", "slows a follower's cable under much writing: the leader's log must stay bounded"),
 ];
 
 /// Only their names.
@@ -305,6 +313,7 @@ impl Fault {
             Self::Twin { .. } => "twin",
             Self::ClockAhead(_) => "clock-ahead",
             Self::DiskLow { .. } => "disk-low",
+            Self::Crawl { .. } => "crawl",
         }
     }
 
@@ -333,6 +342,7 @@ impl Fault {
             | Self::SlowFsync { who, .. }
             | Self::DiskFull(who)
             | Self::Wipe(who)
+            | Self::Crawl { who, .. }
             | Self::DiskLow { who, .. }
             | Self::TornTail { who, .. } => Some(who.clone()),
             Self::Partition(Partition::Flapping { nodes, .. }) => Some(Who::Nodes(nodes.clone())),

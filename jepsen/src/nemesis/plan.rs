@@ -37,7 +37,7 @@ const FAULTS_MAX: usize = 3;
 /// In these nobody serves for a while.
 const DARK: [&str; 2] = ["outage", "twin"];
 /// The others have to make up for whom these break.
-const OF_A_MINORITY: &[&str] = &["wipe", "clock-ahead"];
+const OF_A_MINORITY: &[&str] = &["wipe", "clock-ahead", "crawl"];
 
 /// A fault with its time.
 #[derive(Debug, Clone, PartialEq)]

@@ -136,6 +136,7 @@ pub const FULL: &[Job] = &[
     job("ttl", &["clock-ahead", "kill", "partition"], 5, 45),
     job("set", &["disk-low"], 3, 45),
     live("append", &["disk-low"], 3, 30),
+    live("append", &["crawl"], 3, 30),
 ];
 
 /// Systems of which it is known how they fare, and which checker finds fault with them: a harness
