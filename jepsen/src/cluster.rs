@@ -28,6 +28,7 @@ pub mod guard;
 pub mod http;
 mod loopback;
 pub mod means;
+mod memory;
 mod netns;
 pub mod network;
 pub mod node;
@@ -314,6 +315,12 @@ impl Cluster {
                 Ok(())
             }
         }
+    }
+
+    /// Kills the node and starts it with so many bytes of memory; `None` is all there is.
+    pub fn confine(&self, node: u32, bytes: Option<u64>) -> Result<(), Problem> {
+        self.node(node)?.confine(bytes, &self.shared.mark)?;
+        self.launch(node)
     }
 
     /// The file that tells the node's clock, if its clock can be moved.

@@ -20,6 +20,7 @@ mod disks;
 mod draw;
 mod effect;
 mod fault;
+mod hogs;
 mod links;
 mod members;
 mod plan;
@@ -73,6 +74,7 @@ fn means(fault: &str) -> Option<Means> {
     match fault {
         "power" | "disk-full" | "disk-low" => Some(Means::Disks),
         "clock" | "clock-ahead" => Some(Means::Clocks),
+        "memory" => Some(Means::Memory),
         "cpu" => Some(Means::Shares),
         "fsync-error" | "slow-fsync" => Some(Means::Traces),
         "delay" => Some(Means::Queues),

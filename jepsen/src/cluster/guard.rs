@@ -22,6 +22,9 @@ pub const MOUNTS: &str = "/run/talus-jepsen";
 /// Where control groups of version 1 limit the processor.
 pub const CPU_GROUPS: &str = "/sys/fs/cgroup/cpu";
 
+/// Where they limit memory.
+pub const MEMORY_GROUPS: &str = "/sys/fs/cgroup/memory";
+
 /// Removes everything that carries the mark `$1`. Each step may be repeated, and none depends on
 /// what an earlier one found: a cluster may be removed when it was only half made.
 const REMOVE: &str = r#"
@@ -46,7 +49,7 @@ const REMOVE: &str = r#"
     for each in /run/netns/$1-*; do
         [ -e "$each" ] && ip netns delete "${each##*/}"
     done
-    for each in /sys/fs/cgroup/cpu/$1-*; do
+    for each in /sys/fs/cgroup/cpu/$1-* /sys/fs/cgroup/memory/$1-*; do
         [ -d "$each" ] && rmdir "$each"
     done
     true
@@ -97,7 +100,8 @@ pub fn sweep() {
 
 /// Marks that are seen in names.
 pub fn remains() -> Vec<String> {
-    let names = ["/run/netns", MOUNTS, CPU_GROUPS].into_iter().flat_map(std::fs::read_dir);
+    let names =
+        ["/run/netns", MOUNTS, CPU_GROUPS, MEMORY_GROUPS].into_iter().flat_map(std::fs::read_dir);
     let names = names.flatten().flatten().map(|entry| entry.file_name());
     let mut marks: Vec<String> =
         names.filter_map(|name| mark_in(&name.to_string_lossy())).chain(marked()).collect();

@@ -2,7 +2,7 @@
 //!
 //! Where a program may be there and yet not be allowed to do its work, that work is tried.
 
-use super::{Mode, clock, cpu, disk, queue, trace};
+use super::{Mode, clock, cpu, disk, memory, queue, trace};
 
 /// Something a machine may have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -13,6 +13,8 @@ pub enum Means {
     Clocks,
     /// Shares of the processor.
     Shares,
+    /// Limits of memory.
+    Memory,
     /// System calls that fail or take longer.
     Traces,
     /// Packets that are held back.
@@ -26,6 +28,7 @@ impl Means {
             (Self::Disks, _) => disk::lacks(),
             (Self::Clocks, _) => clock::lacks().into_iter().collect(),
             (Self::Shares, _) => cpu::lacks(),
+            (Self::Memory, _) => memory::lacks(),
             (Self::Traces, _) => trace::lacks().into_iter().collect(),
             (Self::Queues, Mode::Namespaces) => queue::lacks(),
             // The proxies hold back what they carry.

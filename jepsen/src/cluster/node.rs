@@ -10,6 +10,7 @@ use std::time::Duration;
 use rustix::process::Signal;
 
 use super::disk::Store;
+use super::memory::Group;
 use super::network::Network;
 use super::process::{self, Process};
 use super::target::Site;
@@ -22,6 +23,8 @@ use crate::check::crashes;
 pub struct Node {
     number: u32,
     processes: Vec<Process>,
+    /// What limits their memory. It is dropped after them.
+    group: Option<Group>,
     /// Where its data are.
     pub store: Store,
     trace: Option<Trace>,
@@ -43,6 +46,7 @@ impl Node {
         Self {
             number,
             processes: Vec::new(),
+            group: None,
             store,
             trace: None,
             dark: false,
@@ -82,6 +86,9 @@ impl Node {
             process::note(&self.log, crashes::DISK_FULL);
         }
         for mut command in shared.options.target.commands(site, &shared.options.settings)? {
+            if let Some(group) = &self.group {
+                command = group.around(&command);
+            }
             command.envs(shared.options.env.iter().map(|(name, value)| (name, value)));
             if let Some(library) = &shared.clock {
                 clock::fake(&mut command, library, &self.clock_file(shared));
@@ -193,6 +200,14 @@ impl Node {
     /// Leaves it so many hundredths of a processor.
     pub fn starve(&mut self, percent: u64, mark: &str) -> Result<(), Problem> {
         cpu::limit(mark, self.number, self.up()?, percent)
+    }
+
+    /// Kills it; from its next start on it has so many bytes of memory, or all there is.
+    pub fn confine(&mut self, bytes: Option<u64>, mark: &str) -> Result<(), Problem> {
+        let group = bytes.map(|bytes| Group::new(mark, self.number, bytes)).transpose()?;
+        self.kill();
+        self.group = group;
+        Ok(())
     }
 
     /// Undoes what lasts beyond a fault, whatever of it there is. Does not start it.

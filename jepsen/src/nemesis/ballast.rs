@@ -11,7 +11,8 @@ use super::effect::Outcome;
 use crate::cluster::{Cluster, Problem};
 
 const KEYS: usize = 32;
-const VALUE_BYTES: usize = 64 << 10;
+/// Of each of the keys `large:0` and following.
+pub const VALUE_BYTES: usize = 64 << 10;
 /// What one call writes.
 pub const BYTES: usize = KEYS * VALUE_BYTES;
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -31,7 +32,7 @@ fn write_all(at: SocketAddr) -> io::Result<()> {
     for key in 0..KEYS {
         // Random, so that nothing makes it smaller on its way.
         rand::fill(&mut value[..]);
-        let key = format!("ballast:{key}");
+        let key = format!("large:{key}");
         let head = format!("*3\r\n$3\r\nSET\r\n${}\r\n{key}\r\n${VALUE_BYTES}\r\n", key.len());
         stream.write_all(&[head.as_bytes(), &value, b"\r\n"].concat())?;
         stream.read_exact(&mut reply)?;

@@ -130,6 +130,9 @@ impl Scope {
                 who: Who::Nodes(self.some(1, rng)),
                 bytes_per_s: pick(&[32 << 10, 128 << 10], rng),
             },
+            "memory" => {
+                Fault::Memory { who: self.who(rng), bytes: pick(&[128 << 20, 256 << 20], rng) }
+            }
             _ => return None,
         })
     }

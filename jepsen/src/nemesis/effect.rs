@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use super::fault::{Fault, Who, listed};
-use super::{costly, crawl, disks, links, members, processes, room, snapshots, twin};
+use super::{costly, crawl, disks, hogs, links, members, processes, room, snapshots, twin};
 use crate::client::IMPOSSIBLE;
 use crate::cluster::{Cluster, Problem};
 use crate::history::{NOT_CARRIED_OUT, Value};
@@ -129,6 +129,7 @@ pub fn install<'a>(fault: &'a Fault, cluster: &'a Cluster) -> Result<Effect<'a>,
         Fault::ClockAhead(seconds) => processes::clock_ahead(cluster, *seconds),
         Fault::DiskLow { who, left_bytes } => room::low(cluster, who, *left_bytes),
         Fault::Crawl { who, bytes_per_s } => crawl::crawl(cluster, who, *bytes_per_s),
+        Fault::Memory { who, bytes } => hogs::memory(cluster, who, *bytes),
     }
 }
 

@@ -240,10 +240,17 @@ pub enum Fault {
         /// How much it gets.
         bytes_per_s: u64,
     },
+    /// They are started again with little memory, and clients want more of it.
+    Memory {
+        /// On whom.
+        who: Who,
+        /// How little.
+        bytes: u64,
+    },
 }
 
 /// All faults: names as events and command lines have them, and what each does, for people.
-pub const KINDS: [(&str, &str); 25] = [
+pub const KINDS: [(&str, &str); 26] = [
     ("partition", "cuts links between nodes, both ways or one, for good or on and off"),
     ("kill", "kills processes (-9) and starts them again"),
     ("failover", "kills the leader (-9), and nothing else"),
@@ -272,6 +279,7 @@ pub const KINDS: [(&str, &str); 25] = [
         "leaves disks little space: writes are refused, all else goes on without a restart",
     ),
     ("crawl", "slows a follower's cable under much writing: the leader's log must stay bounded"),
+    ("memory", "starts nodes under a memory limit, and lets clients ask for more than that"),
 ];
 
 /// Only their names.
@@ -314,6 +322,7 @@ impl Fault {
             Self::ClockAhead(_) => "clock-ahead",
             Self::DiskLow { .. } => "disk-low",
             Self::Crawl { .. } => "crawl",
+            Self::Memory { .. } => "memory",
         }
     }
 
@@ -342,6 +351,7 @@ impl Fault {
             | Self::SlowFsync { who, .. }
             | Self::DiskFull(who)
             | Self::Wipe(who)
+            | Self::Memory { who, .. }
             | Self::Crawl { who, .. }
             | Self::DiskLow { who, .. }
             | Self::TornTail { who, .. } => Some(who.clone()),

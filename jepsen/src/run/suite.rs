@@ -137,6 +137,7 @@ pub const FULL: &[Job] = &[
     job("set", &["disk-low"], 3, 45),
     live("append", &["disk-low"], 3, 30),
     live("append", &["crawl"], 3, 30),
+    job("set", &["memory"], 3, 45),
 ];
 
 /// Systems of which it is known how they fare, and which checker finds fault with them: a harness
