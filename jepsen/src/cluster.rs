@@ -355,7 +355,7 @@ impl Cluster {
         let port = self.shared.options.target.client_port();
         Site {
             node: number,
-            address: self.network.address(number),
+            address: self.network.bound(number),
             advertised: self.network.advertised(number),
             data: node.store.path().to_owned(),
             members: (1..=self.nodes()).map(|node| self.network.advertised(node)).collect(),

@@ -75,6 +75,7 @@ fn means(fault: &str) -> Option<Means> {
         "power" | "disk-full" | "disk-low" => Some(Means::Disks),
         "clock" | "clock-ahead" => Some(Means::Clocks),
         "memory" => Some(Means::Memory),
+        "move" => Some(Means::Namespaces),
         "cpu" => Some(Means::Shares),
         "fsync-error" | "slow-fsync" => Some(Means::Traces),
         "delay" => Some(Means::Queues),

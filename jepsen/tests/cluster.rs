@@ -8,6 +8,7 @@
 mod missing;
 
 use std::io::{BufRead, BufReader, Write};
+use std::net::{Ipv4Addr, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -109,6 +110,29 @@ fn a_leader_whom_nobody_hears_is_replaced_in_namespaces() {
 #[test]
 fn a_leader_whom_nobody_hears_is_replaced_behind_proxies() {
     a_leader_whom_nobody_hears_is_replaced(Mode::Loopback);
+}
+
+#[test]
+fn who_has_moved_is_reached_by_clients_where_it_was_and_by_nodes_only_where_it_is() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some(options) = options(Mode::Namespaces, dir.path()) else { return };
+    let cluster = Cluster::start(Options { disk: Disk::Plain, ..options }).unwrap();
+    let network = cluster.network();
+    let is_reached = |address: Ipv4Addr| {
+        let connect =
+            || TcpStream::connect_timeout(&(address, 6379).into(), Duration::from_secs(1));
+        network.at(1, connect).unwrap().is_ok()
+    };
+    for _ in 0..2 {
+        let old = network.advertised(3);
+        cluster.node(3).unwrap().kill();
+        network.relocate(3).unwrap();
+        cluster.launch(3).unwrap();
+        eventually("it does not serve", || cluster.command(3, &["SET", "key", "1"]).is_ok());
+        eventually("it is not reached", || is_reached(network.advertised(3)));
+        assert!(!is_reached(old));
+        assert_eq!(network.node_at(old, 3), Some(3));
+    }
 }
 
 /// What crashes are found in the logs after node 2 has begun anew, its log having been damaged with

@@ -19,6 +19,8 @@ pub enum Means {
     Traces,
     /// Packets that are held back.
     Queues,
+    /// Addresses and a firewall of its own for each node.
+    Namespaces,
 }
 
 impl Means {
@@ -33,6 +35,8 @@ impl Means {
             (Self::Queues, Mode::Namespaces) => queue::lacks(),
             // The proxies hold back what they carry.
             (Self::Queues, Mode::Loopback) => Vec::new(),
+            (Self::Namespaces, Mode::Namespaces) => Vec::new(),
+            (Self::Namespaces, Mode::Loopback) => vec!["a namespace for each node".to_owned()],
         }
     }
 }

@@ -5,6 +5,9 @@
 //! node to node, and not what comes from clients: links are cut or made lossy there. Packets are
 //! delayed where they come from, as they leave the node. At a slow end of a cable only packets between
 //! nodes are slow: they are told by the class that the firewalls put them into.
+//!
+//! A node that has moved has a further address, which differs in its third byte. At the first one only
+//! clients reach it from then on.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
@@ -20,7 +23,7 @@ use super::network::{Conditions, Delay, Link};
 use super::queue::Holder;
 use super::{Problem, tool};
 
-/// The first three bytes of all addresses.
+/// The first three bytes of all addresses but those of nodes that have moved.
 const SUBNET: [u8; 3] = [10, 123, 0];
 /// Clients.
 const SWITCH: u8 = 254;
@@ -33,6 +36,8 @@ pub struct Switch {
     mark: String,
     /// Who holds back the packets of a node.
     holders: Mutex<BTreeMap<u32, Holder>>,
+    /// How often a node has moved, if it has; it counts from 1 again after 255.
+    moves: Mutex<BTreeMap<u32, u8>>,
 }
 
 /// What this machine lacks.
@@ -49,7 +54,8 @@ pub fn lacks() -> Vec<String> {
 impl Switch {
     /// Namespaces for nodes 1 to `nodes`, whose names begin with `mark`.
     pub fn new(mark: &str, nodes: u32) -> Result<Self, Problem> {
-        let switch = Self { mark: mark.to_owned(), holders: Mutex::default() };
+        let switch =
+            Self { mark: mark.to_owned(), holders: Mutex::default(), moves: Mutex::default() };
         let at = switch.namespace(None);
         tool::run(&format!("ip netns add {at}"))?;
         tool::run(&format!("ip -n {at} link add br0 type bridge"))?;
@@ -70,7 +76,7 @@ impl Switch {
             format!("ip netns add {at}"),
             format!("ip -n {at} link set lo up"),
             format!("ip -n {at} link add eth0 type veth peer name {port} netns {switch}"),
-            format!("ip -n {at} addr add {address}/24 dev eth0"),
+            format!("ip -n {at} addr add {address}/16 dev eth0"),
             format!("ip -n {at} link set eth0 up"),
             format!("ip -n {switch} link set {port} master br0 up"),
         ] {
@@ -91,6 +97,30 @@ impl Switch {
     /// The node's address.
     pub fn address(node: u32) -> Ipv4Addr {
         host(u8::try_from(node).unwrap_or(u8::MAX))
+    }
+
+    /// Where other nodes reach it.
+    pub fn advertised(&self, node: u32) -> Ipv4Addr {
+        let moves = self.moves.lock().unwrap_or_else(PoisonError::into_inner);
+        after_moves(Self::address(node), moves.get(&node).copied().unwrap_or(0))
+    }
+
+    /// From now on other nodes reach it at a new address, and at no other.
+    pub fn relocate(&self, node: u32) -> Result<(), Problem> {
+        let mut moves = self.moves.lock().unwrap_or_else(PoisonError::into_inner);
+        let count = moves.get(&node).map_or(1, |count| count % u8::MAX + 1);
+        let (at, new) = (self.namespace(Some(node)), after_moves(Self::address(node), count));
+        tool::run(&format!("ip -n {at} addr replace {new}/16 dev eth0"))?;
+        // What it connects to still answers to its first address.
+        let rules = format!(
+            "table ip moved\ndelete table ip moved\ntable ip moved {{ chain input {{\n\
+             type filter hook input priority 0;\n\
+             ip saddr != {} ip daddr != {new} tcp flags & (syn | ack) == syn drop\n}}\n}}\n",
+            host(SWITCH)
+        );
+        self.within(Some(node), || tool::feed(nft(), &rules))??;
+        moves.insert(node, count);
+        Ok(())
     }
 
     /// Moves the calling thread into the switch.
@@ -202,6 +232,12 @@ fn port(node: u32) -> String {
 fn host(number: u8) -> Ipv4Addr {
     let [a, b, c] = SUBNET;
     Ipv4Addr::new(a, b, c, number)
+}
+
+/// The address of the same node when it has moved so often.
+pub fn after_moves(address: Ipv4Addr, count: u8) -> Ipv4Addr {
+    let [a, b, _, node] = address.octets();
+    Ipv4Addr::new(a, b, count, node)
 }
 
 fn enter(name: &str) -> io::Result<()> {

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use super::Problem;
 use super::loopback::Proxies;
-use super::netns::Switch;
+use super::netns::{Switch, after_moves};
 
 /// From whom to whom.
 pub type Link = (u32, u32);
@@ -85,7 +85,7 @@ impl Network {
         }
     }
 
-    /// Where the node listens.
+    /// Where clients reach the node.
     pub fn address(&self, node: u32) -> Ipv4Addr {
         match &self.wires {
             Wires::Namespaces(_) => Switch::address(node),
@@ -96,14 +96,32 @@ impl Network {
     /// Where other nodes reach it.
     pub fn advertised(&self, node: u32) -> Ipv4Addr {
         match &self.wires {
-            Wires::Namespaces(_) => Switch::address(node),
+            Wires::Namespaces(switch) => switch.advertised(node),
             Wires::Loopback(proxies) => proxies.advertised(node),
         }
     }
 
-    /// Which of nodes 1 to `nodes` others reach there.
+    /// What it binds: one that has moved serves clients where it was, and other nodes where it is.
+    pub fn bound(&self, node: u32) -> Ipv4Addr {
+        match &self.wires {
+            Wires::Namespaces(switch) if switch.advertised(node) != Switch::address(node) => {
+                Ipv4Addr::UNSPECIFIED
+            }
+            _ => self.address(node),
+        }
+    }
+
+    /// Gives the node another address for other nodes. No healing takes that back.
+    pub fn relocate(&self, node: u32) -> Result<(), Problem> {
+        match &self.wires {
+            Wires::Namespaces(switch) => switch.relocate(node),
+            Wires::Loopback(_) => Err(Problem::new("move", "nodes have no namespaces")),
+        }
+    }
+
+    /// Which of nodes 1 to `nodes` others reach there, or did before it moved.
     pub fn node_at(&self, address: Ipv4Addr, nodes: u32) -> Option<u32> {
-        (1..=nodes).find(|node| self.advertised(*node) == address)
+        (1..=nodes).find(|node| after_moves(self.advertised(*node), 0) == after_moves(address, 0))
     }
 
     /// Moves the calling thread to where clients are.

@@ -17,6 +17,7 @@ use std::time::{Duration, Instant};
 use nfq::{Message, Queue, Verdict};
 use rand::RngExt;
 
+use super::netns::after_moves;
 use super::network::Delay;
 use super::{Problem, tool};
 
@@ -46,7 +47,7 @@ pub struct Holder {
 }
 
 impl Holder {
-    /// Holds back what leaves the calling thread's namespace for these addresses.
+    /// Holds back what leaves the calling thread's namespace for these nodes, wherever they have moved.
     pub fn new(delays: BTreeMap<Ipv4Addr, Delay>) -> Result<Self, Problem> {
         let mut queue = Queue::open()?;
         queue.bind(QUEUE)?;
@@ -54,7 +55,7 @@ impl Holder {
         queue.set_nonblocking(true);
         for address in delays.keys() {
             tool::run(&format!(
-                "iptables -w -A OUTPUT -d {address} -j NFQUEUE --queue-num {QUEUE}"
+                "iptables -w -A OUTPUT -d {address}/255.255.0.255 -j NFQUEUE --queue-num {QUEUE}"
             ))?;
         }
         let stop = Arc::new(AtomicBool::new(false));
@@ -108,7 +109,8 @@ fn release(queue: &mut Queue, waiting: &mut BinaryHeap<Reverse<Late>>, now: Inst
 }
 
 fn lateness(packet: &Message, delays: &BTreeMap<Ipv4Addr, Delay>) -> Duration {
-    let delay = destination(packet.get_payload()).and_then(|address| delays.get(&address));
+    let delay =
+        destination(packet.get_payload()).and_then(|address| delays.get(&after_moves(address, 0)));
     delay.map_or(Duration::ZERO, |delay| delay.base + delay.jitter.mul_f64(rand::rng().random()))
 }
 

@@ -133,6 +133,7 @@ impl Scope {
             "memory" => {
                 Fault::Memory { who: self.who(rng), bytes: pick(&[128 << 20, 256 << 20], rng) }
             }
+            "move" => Fault::Move(self.who(rng)),
             _ => return None,
         })
     }

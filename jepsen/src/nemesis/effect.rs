@@ -130,6 +130,7 @@ pub fn install<'a>(fault: &'a Fault, cluster: &'a Cluster) -> Result<Effect<'a>,
         Fault::DiskLow { who, left_bytes } => room::low(cluster, who, *left_bytes),
         Fault::Crawl { who, bytes_per_s } => crawl::crawl(cluster, who, *bytes_per_s),
         Fault::Memory { who, bytes } => hogs::memory(cluster, who, *bytes),
+        Fault::Move(who) => processes::relocate(cluster, who),
     }
 }
 

@@ -247,10 +247,12 @@ pub enum Fault {
         /// How little.
         bytes: u64,
     },
+    /// They are killed, and started at once where the others do not expect them.
+    Move(Who),
 }
 
 /// All faults: names as events and command lines have them, and what each does, for people.
-pub const KINDS: [(&str, &str); 26] = [
+pub const KINDS: [(&str, &str); 27] = [
     ("partition", "cuts links between nodes, both ways or one, for good or on and off"),
     ("kill", "kills processes (-9) and starts them again"),
     ("failover", "kills the leader (-9), and nothing else"),
@@ -280,6 +282,7 @@ pub const KINDS: [(&str, &str); 26] = [
     ),
     ("crawl", "slows a follower's cable under much writing: the leader's log must stay bounded"),
     ("memory", "starts nodes under a memory limit, and lets clients ask for more than that"),
+    ("move", "kills nodes and starts them at other addresses, where they stay"),
 ];
 
 /// Only their names.
@@ -323,6 +326,7 @@ impl Fault {
             Self::DiskLow { .. } => "disk-low",
             Self::Crawl { .. } => "crawl",
             Self::Memory { .. } => "memory",
+            Self::Move(_) => "move",
         }
     }
 
@@ -351,6 +355,7 @@ impl Fault {
             | Self::SlowFsync { who, .. }
             | Self::DiskFull(who)
             | Self::Wipe(who)
+            | Self::Move(who)
             | Self::Memory { who, .. }
             | Self::Crawl { who, .. }
             | Self::DiskLow { who, .. }

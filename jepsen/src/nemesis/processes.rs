@@ -50,6 +50,24 @@ pub(super) fn term<'a>(cluster: &'a Cluster, who: &Who) -> Installed<'a> {
     Ok(Effect::of("term", &ended, move || all(&nodes, |node| cluster.launch(node))))
 }
 
+/// All are gone before the first is back. That they are found is judged as after any fault.
+pub(super) fn relocate<'a>(cluster: &'a Cluster, who: &Who) -> Installed<'a> {
+    if !cluster.is_talus() {
+        return Err(Problem::new("unsupported", "only Talus finds who has moved"));
+    }
+    let nodes = resolve(cluster, who)?;
+    let moved = each(&nodes, |number| {
+        // Held, so that no other fault starts it in between.
+        let mut node = cluster.node(number)?;
+        node.kill();
+        cluster.network().relocate(number)
+    });
+    let launch = move || all(&nodes, |node| cluster.launch(node));
+    // Who does not start now is tried again at the end.
+    let _ = launch();
+    Ok(Effect::of("move", &moved?, launch))
+}
+
 fn too_long(node: u32) -> Problem {
     Problem::new(format!("node {node}"), format!("did not end within {TERM_MAX:?} of SIGTERM"))
 }

@@ -138,6 +138,8 @@ pub const FULL: &[Job] = &[
     live("append", &["disk-low"], 3, 30),
     live("append", &["crawl"], 3, 30),
     job("set", &["memory"], 3, 45),
+    job("append", &["move"], 3, 45),
+    job("set", &["move", "partition", "member"], 5, 45),
 ];
 
 /// Systems of which it is known how they fare, and which checker finds fault with them: a harness
