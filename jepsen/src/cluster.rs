@@ -7,7 +7,7 @@
 //!
 //! Invariants
 //! * Whatever a cluster makes carries its mark; the [`guard`] removes it, however the harness ends.
-//! * Clients reach every node that listens, whatever is wrong between nodes.
+//! * What is wrong between nodes keeps no client from a node that listens.
 //! * One more node than asked for has a place, so that a member can be replaced. It is not started
 //!   until a fault wants it, and is gone after [`Cluster::heal`].
 
@@ -321,6 +321,11 @@ impl Cluster {
     pub fn confine(&self, node: u32, bytes: Option<u64>) -> Result<(), Problem> {
         self.node(node)?.confine(bytes, &self.shared.mark)?;
         self.launch(node)
+    }
+
+    /// Breaks the connections of the node's clients. How many they were.
+    pub fn reset_clients(&self, node: u32) -> Result<usize, Problem> {
+        self.network.among_clients(|| socket::reset(self.redis(node)))?
     }
 
     /// The file that tells the node's clock, if its clock can be moved.

@@ -14,6 +14,7 @@ use crate::cluster::{Cluster, Disk, Mode};
 use crate::history::{Kind, Process, Recorder, Value};
 
 mod ballast;
+mod clients;
 mod costly;
 mod crawl;
 mod disks;
@@ -75,7 +76,8 @@ fn means(fault: &str) -> Option<Means> {
         "power" | "disk-full" | "disk-low" => Some(Means::Disks),
         "clock" | "clock-ahead" => Some(Means::Clocks),
         "memory" => Some(Means::Memory),
-        "move" => Some(Means::Namespaces),
+        "move" | "client-cut" => Some(Means::Namespaces),
+        "client-reset" => Some(Means::Resets),
         "cpu" => Some(Means::Shares),
         "fsync-error" | "slow-fsync" => Some(Means::Traces),
         "delay" => Some(Means::Queues),

@@ -14,7 +14,8 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use jepsen::check::{Finding, Verdict, crashes};
-use jepsen::client::Client;
+use jepsen::client::{Client, Reply, Trouble};
+use jepsen::cluster::network::Way;
 use jepsen::cluster::{Cluster, Disk, Mode, Options, Role, Target, disk, guard, lacks, wal};
 use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
@@ -132,6 +133,31 @@ fn who_has_moved_is_reached_by_clients_where_it_was_and_by_nodes_only_where_it_i
         eventually("it is not reached", || is_reached(network.advertised(3)));
         assert!(!is_reached(old));
         assert_eq!(network.node_at(old, 3), Some(3));
+    }
+}
+
+#[test]
+fn a_client_that_is_cut_off_or_reset_knows_nothing_of_its_write() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some(options) = options(Mode::Namespaces, dir.path()) else { return };
+    let cluster = Cluster::start(Options { nodes: 2, disk: Disk::Plain, ..options }).unwrap();
+    let (network, at) = (cluster.network(), cluster.redis(1));
+    let connect = || network.among_clients(|| Client::connect(at)).unwrap().unwrap();
+    let is_unknown = |mut client: Client, key| {
+        matches!(client.write(&["SET", key, "1"]), Err(Trouble::Unknown(_)))
+    };
+    let exists = |key| cluster.command(2, &["EXISTS", key]) == Ok(Reply::Integer(1));
+    for (key, lost) in [("unsent", Way::Requests), ("unanswered", Way::Replies)] {
+        let client = connect();
+        network.change(|conditions| conditions.clients_cut = vec![(at, lost)]).unwrap();
+        assert!(is_unknown(client, key));
+        assert_eq!(exists(key), lost == Way::Replies);
+        cluster.undo();
+    }
+    let client = connect();
+    // Not every kernel resets connections.
+    if cluster.reset_clients(1).unwrap() > 0 {
+        assert!(is_unknown(client, "reset"));
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Where a program may be there and yet not be allowed to do its work, that work is tried.
 
-use super::{Mode, clock, cpu, disk, memory, queue, trace};
+use super::{Mode, clock, cpu, disk, memory, queue, socket, trace};
 
 /// Something a machine may have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,6 +21,8 @@ pub enum Means {
     Queues,
     /// Addresses and a firewall of its own for each node.
     Namespaces,
+    /// Connections that are reset by somebody else.
+    Resets,
 }
 
 impl Means {
@@ -31,6 +33,7 @@ impl Means {
             (Self::Clocks, _) => clock::lacks().into_iter().collect(),
             (Self::Shares, _) => cpu::lacks(),
             (Self::Memory, _) => memory::lacks(),
+            (Self::Resets, _) => socket::lacks(),
             (Self::Traces, _) => trace::lacks().into_iter().collect(),
             (Self::Queues, Mode::Namespaces) => queue::lacks(),
             // The proxies hold back what they carry.

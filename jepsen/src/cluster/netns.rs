@@ -19,7 +19,7 @@ use std::sync::{Mutex, PoisonError};
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
-use super::network::{Conditions, Delay, Link};
+use super::network::{Conditions, Delay, Link, Way};
 use super::queue::Holder;
 use super::{Problem, tool};
 
@@ -143,7 +143,7 @@ impl Switch {
 
     /// Makes the network as `to` has it; it is as `from` has it.
     pub fn apply(&self, from: &Conditions, to: &Conditions) -> Result<(), Problem> {
-        if (&from.cut, &from.loss) != (&to.cut, &to.loss) {
+        if (&from.cut, &from.loss, &from.clients_cut) != (&to.cut, &to.loss, &to.clients_cut) {
             let script = rules(to);
             self.within(None, || tool::feed(nft(), &script))??;
         }
@@ -221,7 +221,20 @@ fn rules(conditions: &Conditions) -> String {
         // Writing to a string does not fail.
         let _ = writeln!(script, "iifname \"{from}\" oifname \"{to}\" {when}drop");
     }
-    script + "}\n}\n"
+    script + "}\n" + &client_rules(conditions) + "}\n"
+}
+
+/// What clients send leaves the bridge's own host, and what they are sent enters it.
+fn client_rules(conditions: &Conditions) -> String {
+    let chain = |way: Way, hook: &str, side: char| {
+        let cut = conditions.clients_cut.iter().filter(|(_, lost)| *lost == way);
+        let drops = cut.map(|(at, _)| {
+            format!("ip {side}addr {} tcp {side}port {} drop\n", at.ip(), at.port())
+        });
+        let drops: String = drops.collect();
+        format!("chain {hook} {{\ntype filter hook {hook} priority 0;\n{drops}}}\n")
+    };
+    chain(Way::Requests, "output", 'd') + &chain(Way::Replies, "input", 's')
 }
 
 /// The node's place at the bridge.

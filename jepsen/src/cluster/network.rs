@@ -2,11 +2,11 @@
 //!
 //! A *link* is the way from one node to another: the way back is another link. [`Conditions`] say
 //! what is wrong with every link; whoever wants a fault changes them, and the network is made so
-//! that they hold. Clients reach every node whatever the conditions are.
+//! that they hold. What is wrong with links does not touch clients.
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
@@ -16,6 +16,15 @@ use super::netns::{Switch, after_moves};
 
 /// From whom to whom.
 pub type Link = (u32, u32);
+
+/// One direction between a node and its clients.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Way {
+    /// To the node.
+    Requests,
+    /// From it.
+    Replies,
+}
 
 /// How long packets are held back. Packets overtake each other within the jitter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,6 +46,8 @@ pub struct Conditions {
     pub delay: BTreeMap<Link, Delay>,
     /// Bytes a second to and from a node.
     pub slow: BTreeMap<u32, u64>,
+    /// Nothing passes one way between clients and where a node serves them. Only in namespaces.
+    pub clients_cut: Vec<(SocketAddr, Way)>,
 }
 
 /// What carries bytes between nodes.

@@ -1,6 +1,22 @@
-//! Which process a connection belongs to, from what the kernel lists under `/proc`.
+//! Connections as the kernel knows them: which process one belongs to, and how it is broken.
 
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
+
+use super::{Problem, tool};
+
+/// What this machine lacks to reset connections.
+pub fn lacks() -> Vec<String> {
+    let program = (!tool::has("ss")).then_some("the program ss");
+    program.into_iter().chain(tool::lacks_root()).map(str::to_owned).collect()
+}
+
+/// Resets all connections from the calling thread's namespace to there. How many they were: none, if
+/// the kernel does not do such things.
+pub fn reset(to: SocketAddr) -> Result<usize, Problem> {
+    let told =
+        tool::run(&format!("ss --kill --tcp --numeric --no-header state established dst {to}"))?;
+    Ok(told.lines().count())
+}
 
 /// The process of `among` that has the socket which is bound to `local` and connected to `remote`.
 pub fn owner(

@@ -6,6 +6,7 @@ use rand::seq::{IndexedRandom, SliceRandom};
 
 use super::fault::{Churn, Clock, Cost, Damage, Fault, Partition, Snapshots, Who};
 use super::room;
+use crate::cluster::network::Way;
 
 const DAY: i64 = 86_400;
 /// Beside another fault nobody could tell whose doing it is.
@@ -134,6 +135,10 @@ impl Scope {
                 Fault::Memory { who: self.who(rng), bytes: pick(&[128 << 20, 256 << 20], rng) }
             }
             "move" => Fault::Move(self.who(rng)),
+            "client-reset" => {
+                Fault::ClientReset { who: self.who(rng), every_ms: pick(&[100, 300, 1000], rng) }
+            }
+            "client-cut" => self.client_cut(rng),
             _ => return None,
         })
     }
@@ -198,6 +203,11 @@ impl Scope {
 
     fn flapping(&self, nodes: Vec<u32>, rng: &mut ChaCha8Rng) -> Partition {
         Partition::Flapping { nodes, period_ms: pick(&[100, 300, 1000], rng) }
+    }
+
+    fn client_cut(&mut self, rng: &mut ChaCha8Rng) -> Fault {
+        let (who, lost) = (self.who(rng), pick(&[Way::Requests, Way::Replies], rng));
+        Fault::ClientCut { who, lost, period_ms: pick(&[None, Some(300), Some(1500)], rng) }
     }
 
     /// A bit may turn over only where data may be lost.

@@ -4,7 +4,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use super::fault::{Fault, Who, listed};
-use super::{costly, crawl, disks, hogs, links, members, processes, room, snapshots, twin};
+use super::{
+    clients, costly, crawl, disks, hogs, links, members, processes, room, snapshots, twin,
+};
 use crate::client::IMPOSSIBLE;
 use crate::cluster::{Cluster, Problem};
 use crate::history::{NOT_CARRIED_OUT, Value};
@@ -131,6 +133,8 @@ pub fn install<'a>(fault: &'a Fault, cluster: &'a Cluster) -> Result<Effect<'a>,
         Fault::Crawl { who, bytes_per_s } => crawl::crawl(cluster, who, *bytes_per_s),
         Fault::Memory { who, bytes } => hogs::memory(cluster, who, *bytes),
         Fault::Move(who) => processes::relocate(cluster, who),
+        Fault::ClientReset { who, every_ms } => clients::reset(cluster, who, *every_ms),
+        Fault::ClientCut { who, lost, period_ms } => clients::cut(cluster, who, *lost, *period_ms),
     }
 }
 

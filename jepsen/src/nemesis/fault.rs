@@ -2,6 +2,7 @@
 //!
 //! A fault on the leader is on whoever leads when it starts.
 
+use crate::cluster::network::Way;
 use crate::history::Value;
 
 /// On whom.
@@ -249,10 +250,26 @@ pub enum Fault {
     },
     /// They are killed, and started at once where the others do not expect them.
     Move(Who),
+    /// The connections of their clients are reset all the time.
+    ClientReset {
+        /// On whom.
+        who: Who,
+        /// How often.
+        every_ms: u64,
+    },
+    /// Packets between them and their clients are lost.
+    ClientCut {
+        /// On whom.
+        who: Who,
+        /// Which.
+        lost: Way,
+        /// For so long each time, with as long a rest, or all the time.
+        period_ms: Option<u64>,
+    },
 }
 
 /// All faults: names as events and command lines have them, and what each does, for people.
-pub const KINDS: [(&str, &str); 27] = [
+pub const KINDS: [(&str, &str); 29] = [
     ("partition", "cuts links between nodes, both ways or one, for good or on and off"),
     ("kill", "kills processes (-9) and starts them again"),
     ("failover", "kills the leader (-9), and nothing else"),
@@ -283,6 +300,11 @@ pub const KINDS: [(&str, &str); 27] = [
     ("crawl", "slows a follower's cable under much writing: the leader's log must stay bounded"),
     ("memory", "starts nodes under a memory limit, and lets clients ask for more than that"),
     ("move", "kills nodes and starts them at other addresses, where they stay"),
+    ("client-reset", "breaks the connections of clients again and again"),
+    (
+        "client-cut",
+        "cuts clients off from nodes, or only from their replies, for good or on and off",
+    ),
 ];
 
 /// Only their names.
@@ -327,6 +349,8 @@ impl Fault {
             Self::Crawl { .. } => "crawl",
             Self::Memory { .. } => "memory",
             Self::Move(_) => "move",
+            Self::ClientReset { .. } => "client-reset",
+            Self::ClientCut { .. } => "client-cut",
         }
     }
 
@@ -355,6 +379,8 @@ impl Fault {
             | Self::SlowFsync { who, .. }
             | Self::DiskFull(who)
             | Self::Wipe(who)
+            | Self::ClientCut { who, .. }
+            | Self::ClientReset { who, .. }
             | Self::Move(who)
             | Self::Memory { who, .. }
             | Self::Crawl { who, .. }

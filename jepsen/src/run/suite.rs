@@ -140,6 +140,9 @@ pub const FULL: &[Job] = &[
     job("set", &["memory"], 3, 45),
     job("append", &["move"], 3, 45),
     job("set", &["move", "partition", "member"], 5, 45),
+    job("append", &["client-reset", "client-cut", "transfer"], 3, 45),
+    job("register", &["client-reset", "client-cut"], 3, 30),
+    job("blocking", &["client-reset", "client-cut"], 3, 30),
 ];
 
 /// Systems of which it is known how they fare, and which checker finds fault with them: a harness
