@@ -21,6 +21,12 @@ use std::process::ExitCode;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+/// Operations a second and client, unless others are asked for.
+const RATE: f64 = 200.0;
+/// The same for the smoke suite, which must not depend on the machine; for a soak, whose histories of
+/// ten minutes are judged in memory; and for mutants, which are known to be caught at it.
+const RATE_LIGHT: f64 = 20.0;
+
 /// Breaks clusters of Talus and checks what their clients saw
 #[derive(Parser)]
 #[command(version)]
@@ -88,9 +94,9 @@ struct Common {
     /// Faults leave a majority whole, and service must go on
     #[arg(long)]
     liveness: bool,
-    /// Operations a second and client
-    #[arg(long, default_value_t = 20.0, value_parser = rate)]
-    rate: f64,
+    /// Operations a second and client [default: 200; smoke suite, soak and mutants: 20]
+    #[arg(long, value_parser = rate)]
+    rate: Option<f64>,
     /// A setting of the server, above the harness's own; may be repeated
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = run::setting)]
     settings: Vec<(String, String)>,
@@ -251,7 +257,7 @@ fn code(verdict: Verdict) -> ExitCode {
 
 impl Common {
     /// What all runs of this command share. Says at once what this machine lacks.
-    fn config(&self) -> Result<Config, String> {
+    fn config(&self, rate: f64) -> Result<Config, String> {
         let seed = self.seed.unwrap_or_else(rand::random);
         let target = match self.target {
             Tested::Talus => Target::Talus(self.talus.as_deref().map_or_else(server::find, whole)?),
@@ -269,7 +275,7 @@ impl Common {
             dir: whole(&out)?,
             mode: self.mode(),
             target,
-            rate: self.rate,
+            rate: self.rate.unwrap_or(rate),
             concurrency: self.concurrency,
             liveness: self.liveness,
             settings: self.settings.clone(),
@@ -298,7 +304,7 @@ impl Common {
 }
 
 fn play_run(args: &Run, stop: &AtomicBool) -> Result<Verdict, String> {
-    let base = args.common.config()?;
+    let base = args.common.config(RATE)?;
     let nemeses: Vec<String> =
         args.nemesis.iter().filter(|name| *name != "none").cloned().collect();
     let several = args.workload.len() > 1;
@@ -413,7 +419,7 @@ fn joined(lacking: &[String]) -> Option<String> {
 }
 
 fn play_soak(args: &Soak, stop: &AtomicBool) -> Result<Verdict, String> {
-    let base = args.common.config()?;
+    let base = args.common.config(RATE_LIGHT)?;
     let faults: Vec<String> = nemesis::names().iter().map(|name| (*name).to_owned()).collect();
     let length = Duration::from_secs_f64(args.hours * 3600.0);
     let lines = soak::play(&base, &faults, length, stop);
@@ -428,7 +434,7 @@ fn tabulate_runs(dirs: &[PathBuf]) -> Result<Verdict, String> {
 }
 
 fn play_mutants(args: &Mutants, stop: &AtomicBool) -> Result<Verdict, String> {
-    let base = args.common.config()?;
+    let base = args.common.config(RATE_LIGHT)?;
     let control = mutants::control(&base, stop);
     if control != Verdict::Valid {
         tell::out("the build without a bug is not valid: what is caught of it proves nothing");
@@ -441,7 +447,8 @@ fn play_mutants(args: &Mutants, stop: &AtomicBool) -> Result<Verdict, String> {
 }
 
 fn play_suite(args: &Suite, stop: &AtomicBool) -> Result<Verdict, String> {
-    let base = args.common.config()?;
+    let is_smoke = matches!(args.which, Which::Smoke);
+    let base = args.common.config(if is_smoke { RATE_LIGHT } else { RATE })?;
     let (jobs, tested) = match args.which {
         Which::Smoke => (suite::SMOKE, test_self()),
         // A target that is asked for is what shall be tested, and no control.

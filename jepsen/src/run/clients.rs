@@ -22,6 +22,11 @@ use std::time::{Duration, Instant};
 const BALLAST_BYTES: usize = 10 << 10;
 const BALLAST_EVERY: Duration = Duration::from_millis(100);
 const BALLAST_KEYS: u32 = 64;
+/// A client that was refused waits so much longer: a node that is down would fill the history.
+const RETRY: Duration = Duration::from_millis(50);
+/// So much of what a client has missed it makes up for: slow answers do not lower its rate, and one
+/// that hung is followed by no flood.
+const ARREARS_MAX: Duration = Duration::from_millis(100);
 /// The longest a thread sleeps before it looks whether all is over.
 const NAP: Duration = Duration::from_millis(50);
 
@@ -140,9 +145,10 @@ impl Lane<'_> {
                 return;
             }
             let operation = self.workload.next(self.process, &mut self.rng);
-            let _ = self.carry_out(&operation);
-            // What was missed while an operation hung is not made up for.
-            due = due.max(Instant::now()) + self.pause(rate);
+            due = match self.carry_out(&operation) {
+                Err(Trouble::Refused(_)) => Instant::now() + RETRY,
+                _ => Instant::now() - due.elapsed().min(ARREARS_MAX),
+            } + self.pause(rate);
         }
     }
 
@@ -216,6 +222,23 @@ mod tests {
             }
         }
         (pinned, hopping)
+    }
+
+    #[test]
+    fn a_client_that_is_refused_waits_whatever_its_rate() {
+        let at = vec![SocketAddr::from(([127, 0, 0, 1], 1))];
+        let addresses = &Addresses { service: Service::Redis, clients: at.clone(), side: at };
+        let recorder = Recorder::new(io::sink());
+        let workload = &*(Row::named("set").expect("it exists").make)();
+        let load = Load { addresses, workload, recorder: &recorder, seed: 1, rate: 1e4, lanes: 1 };
+        let over = AtomicBool::new(false);
+        std::thread::scope(|scope| {
+            load.start(scope, || Ok(()), &over);
+            std::thread::sleep(10 * RETRY);
+            over.store(true, Ordering::SeqCst);
+        });
+        let most = recorder.elapsed().as_millis() / RETRY.as_millis() + 1;
+        assert!(recorder.finish().operations().len() as u128 <= most);
     }
 
     #[test]
