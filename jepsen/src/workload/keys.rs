@@ -3,6 +3,9 @@
 //! A checker's work grows with the operations on one key, and doubles with each write of unknown
 //! outcome. So a few keys are in use at a time, and each gives way to a new one when it has seen
 //! enough. All processes of a workload share its keys.
+//!
+//! It also doubles with each write that is open at the same time. Where that matters, keys are
+//! [entered](Keys::enter) and left, and more of them come into use when all are crowded.
 
 use super::values::list;
 use super::{Invocation, held};
@@ -10,6 +13,9 @@ use crate::history::Value;
 use rand::{Rng, RngExt};
 use std::ops::Range;
 use std::sync::Mutex;
+
+/// Operations that may have entered one key at a time.
+const OPEN_MAX: u32 = 8;
 
 /// When a key gives way, and how many are in use.
 #[derive(Debug, Clone, Copy)]
@@ -31,7 +37,7 @@ pub struct Keys {
 
 #[derive(Debug)]
 struct Pool {
-    /// As many as the limits say, always.
+    /// As many as the limits say, or more if they were crowded.
     active: Vec<Key>,
     next: i64,
 }
@@ -45,6 +51,7 @@ pub struct Key {
     pub seen: Option<i64>,
     uses: u32,
     unknown: u32,
+    open: u32,
     value: i64,
 }
 
@@ -84,6 +91,26 @@ impl Keys {
         let place = rng.random::<u32>().trailing_zeros() as usize;
         let place = place.min(self.limits.active - 1);
         held(&self.pool).change(place, self.limits, |key| make(key, rng))
+    }
+
+    /// What `make` makes of any key that is not crowded. It has to be [left](Self::leave).
+    pub fn enter<T>(&self, rng: &mut impl Rng, make: impl FnOnce(&mut Key) -> T) -> T {
+        let mut pool = held(&self.pool);
+        let (count, first) = (pool.active.len(), rng.random_range(0..pool.active.len()));
+        let free = (first..count).chain(0..first).find(|at| pool.active[*at].open < OPEN_MAX);
+        if free.is_none() {
+            let key = pool.another();
+            pool.active.push(key);
+        }
+        pool.change(free.unwrap_or(count), self.limits, |key| {
+            key.open += 1;
+            make(key)
+        })
+    }
+
+    /// An operation on the key is over.
+    pub fn leave(&self, id: i64) {
+        self.change(id, |key| key.open = key.open.saturating_sub(1));
     }
 
     /// Counts a use whose outcome nobody knows.
@@ -135,6 +162,17 @@ impl Pool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn more_keys_come_into_use_only_when_all_are_crowded() {
+        let keys = Keys::new(Limits { active: 2, uses_max: 1000, unknown_max: 1 });
+        let enter = || keys.enter(&mut rand::rng(), |key| (key.id, key.open));
+        let entered: Vec<(i64, u32)> = (0..10 * OPEN_MAX).map(|_| enter()).collect();
+        assert!(entered.iter().all(|(_, open)| *open <= OPEN_MAX));
+        assert_eq!(keys.all(), 0..10);
+        keys.leave(7);
+        assert_eq!(enter(), (7, OPEN_MAX));
+    }
 
     #[test]
     fn a_key_gives_way_when_it_has_seen_enough() {

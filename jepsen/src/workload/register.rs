@@ -29,7 +29,7 @@ impl Default for Register {
 impl Workload for Register {
     fn next(&self, _process: u64, rng: &mut ChaCha8Rng) -> Invocation {
         let action = rng.random_range(0..4);
-        self.keys.pick(rng, |key, _| operation(action, key))
+        self.keys.enter(rng, |key| operation(action, key))
     }
 
     fn perform(&self, seat: &mut Seat<'_>, _process: u64, operation: &Invocation) -> Performed {
@@ -40,6 +40,7 @@ impl Workload for Register {
             Err(Trouble::Unknown(_)) => self.keys.unknown(id),
             Err(_) => {}
         }
+        self.keys.leave(id);
         done.map(|seen| match operation.action() {
             "read" => list([Value::Int(id), maybe(seen)]),
             _ => operation.value.clone(),
