@@ -146,6 +146,9 @@ struct Suite {
     /// Which runs
     #[arg(value_enum)]
     which: Which,
+    /// Runs side by side [default: 3 of the smoke suite, 1 of the full one]
+    #[arg(long, value_parser = clap::value_parser!(u8).range(1..=16))]
+    jobs: Option<u8>,
     #[command(flatten)]
     common: Common,
 }
@@ -159,7 +162,7 @@ struct Tabulate {
 
 #[derive(Clone, Copy, ValueEnum)]
 enum Which {
-    /// Six minutes, with the self-test
+    /// Three minutes, with the self-test
     Smoke,
     /// An hour, with runs of etcd, which keeps its promise, and Sentinel, which does not
     Full,
@@ -456,7 +459,8 @@ fn play_suite(args: &Suite, stop: &AtomicBool) -> Result<Verdict, String> {
         Which::Full => (suite::FULL, suite::control(&base, stop)),
     };
     let configs = jobs.iter().enumerate().map(|(number, job)| suite::configure(&base, job, number));
-    let lines = suite::play(configs, stop);
+    let at_once = args.jobs.map_or(if is_smoke { suite::SMOKE_AT_ONCE } else { 1 }, usize::from);
+    let lines = suite::play_side_by_side(&configs.collect::<Vec<_>>(), at_once, stop);
     tell::out(account::summary(&lines));
     Ok(suite::worst(&lines).max(tested))
 }

@@ -1,4 +1,4 @@
-//! Runs one after another, and one table at the end.
+//! Runs one after another or side by side, and one table at the end.
 
 use super::{Config, Failure, Outcome, account, run};
 use crate::check::{Finding, Verdict};
@@ -7,7 +7,8 @@ use crate::tell;
 use crate::workload::Row;
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Mutex, PoisonError};
 
 /// A run of a suite.
 #[derive(Debug, Clone, Copy)]
@@ -43,7 +44,10 @@ const fn live(
     Job { live: true, ..job(workload, nemeses, nodes, seconds) }
 }
 
-/// About six minutes on two cores.
+/// So many runs of the smoke suite go side by side: they mostly wait, and leave two cores half idle.
+pub const SMOKE_AT_ONCE: usize = 3;
+
+/// About two and a half minutes on two cores.
 pub const SMOKE: &[Job] = &[
     job("append", &[], 3, 15),
     job("append", &["kill"], 3, 20),
@@ -301,16 +305,40 @@ pub fn play_while(
         if stop.load(Ordering::SeqCst) || !go_on(&lines) {
             break;
         }
-        tell::aside(format_args!("{} …", titled(&config)));
-        let result = survive(|| run(&config, stop));
-        let line = Line { config, result };
-        announce(&line);
-        lines.push(line);
-        if lines.len() > 1 {
-            tell::out(format_args!("so far {}\n", account::tally(&lines)));
-        }
+        add(&mut lines, play_one(config, stop));
     }
     lines
+}
+
+/// As [`play`], with so many runs at a time. The lines are in the order of the runs all the same.
+pub fn play_side_by_side(configs: &[Config], at_once: usize, stop: &AtomicBool) -> Vec<Line> {
+    let (next, lines) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
+    let work = || {
+        while let Some(config) = configs.get(next.fetch_add(1, Ordering::SeqCst))
+            && !stop.load(Ordering::SeqCst)
+        {
+            let line = play_one(config.clone(), stop);
+            add(&mut lines.lock().unwrap_or_else(PoisonError::into_inner), line);
+        }
+    };
+    std::thread::scope(|scope| (0..at_once).for_each(|_| drop(scope.spawn(work))));
+    let mut lines = lines.into_inner().unwrap_or_else(PoisonError::into_inner);
+    lines.sort_by_key(|line| configs.iter().position(|config| config.dir == line.config.dir));
+    lines
+}
+
+fn play_one(config: Config, stop: &AtomicBool) -> Line {
+    tell::aside(format_args!("{} …", titled(&config)));
+    let result = survive(|| run(&config, stop));
+    Line { config, result }
+}
+
+fn add(lines: &mut Vec<Line>, line: Line) {
+    announce(&line);
+    lines.push(line);
+    if lines.len() > 1 {
+        tell::out(format_args!("so far {}\n", account::tally(lines)));
+    }
 }
 
 /// A harness that falls over in one run has others to come, and a table to print.
@@ -383,6 +411,16 @@ pub(super) mod tests {
         assert_eq!(line.cells()[1], "kill; not clock");
         line.config.nemeses.pop();
         assert_eq!(line.cells()[1], "kill");
+    }
+
+    #[test]
+    fn side_by_side_every_run_has_its_line_in_its_place() {
+        let mut base = line(Err(Failure::Panicked)).config;
+        base.target = Target::Talus("/nowhere/talus".into());
+        let configs: Vec<Config> = (0..9).map(|at| configure(&base, &SMOKE[at], at)).collect();
+        let lines = play_side_by_side(&configs, 3, &AtomicBool::new(false));
+        assert!(lines.iter().map(|line| line.config.seed).eq(1..10));
+        assert!(play_side_by_side(&configs, 3, &AtomicBool::new(true)).is_empty());
     }
 
     #[test]
