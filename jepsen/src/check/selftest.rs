@@ -16,10 +16,10 @@ use crate::workload::bank::TOTAL;
 
 mod commands;
 mod golden;
-mod models;
+pub mod models;
 mod mutate;
 mod recorded;
-mod simulate;
+pub mod simulate;
 
 /// Checkers that judge a history, by the name that golden histories carry.
 const CHECKERS: &[(&str, Check)] = &[

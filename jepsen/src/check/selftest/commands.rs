@@ -6,7 +6,7 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 
 use super::mutate::{Changes, choose, items, succeeded};
-use super::simulate::{CLIENTS, Model};
+use super::simulate::{LIGHT, Model};
 use crate::client::Reply;
 use crate::commands::draw::{Draw, everything};
 use crate::commands::state::State;
@@ -37,8 +37,8 @@ fn reply(answer: Answer) -> Reply {
 
 impl Model for Server {
     fn next(&mut self, process: u64, rng: &mut StdRng) -> (&'static str, Value) {
-        let (client, generation) = (process % CLIENTS, process / CLIENTS);
-        let own = i64::try_from(client + CLIENTS * (generation / HEIRS)).unwrap_or_default();
+        let (client, generation) = (process % LIGHT.clients, process / LIGHT.clients);
+        let own = i64::try_from(client + LIGHT.clients * (generation / HEIRS)).unwrap_or_default();
         let known: Vec<i64> = self.plots.keys().copied().collect();
         if !known.is_empty() && rng.random_ratio(1, 3) {
             let plot = known[rng.random_range(0..known.len())];

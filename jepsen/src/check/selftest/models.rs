@@ -34,34 +34,72 @@ impl Fresh {
     }
 }
 
+const KEYS: i64 = 4;
+
+/// Which keys are in use.
+#[derive(Debug, Clone, Copy)]
+pub struct Keys {
+    at_once: i64,
+    /// After so many uses each, on average, all give way to new ones.
+    uses_max: i64,
+    uses: i64,
+}
+
+impl Keys {
+    /// So many at a time, each for about so many uses.
+    pub fn new(at_once: i64, uses_max: i64) -> Self {
+        Self { at_once, uses_max, uses: 0 }
+    }
+
+    fn any(&mut self, rng: &mut StdRng) -> i64 {
+        self.uses += 1;
+        self.uses / self.at_once / self.uses_max * self.at_once + rng.random_range(0..self.at_once)
+    }
+
+    fn first(&self) -> impl Iterator<Item = i64> {
+        0..self.at_once
+    }
+}
+
+impl Default for Keys {
+    fn default() -> Self {
+        Self::new(KEYS, i64::MAX)
+    }
+}
+
+/// What `register` works on.
 #[derive(Default)]
-pub(super) struct Registers {
+pub struct Registers {
+    keys: Keys,
     fresh: Fresh,
+    /// How many values there are to write, unless each is written once.
+    choice: Option<i64>,
     values: BTreeMap<i64, i64>,
 }
 
-const KEYS: i64 = 4;
-
 impl Registers {
+    /// With so many values to write, or each once.
+    pub fn new(keys: Keys, choice: Option<i64>) -> Self {
+        Self { keys, choice, ..Self::default() }
+    }
+
     fn current(&self, key: i64) -> Value {
         self.values.get(&key).map_or(Value::Nil, |value| Value::Int(*value))
+    }
+
+    fn value(&mut self, rng: &mut StdRng) -> Value {
+        Value::Int(self.choice.map_or_else(|| self.fresh.next(), |all| rng.random_range(0..all)))
     }
 }
 
 impl Model for Registers {
     fn next(&mut self, _: u64, rng: &mut StdRng) -> (&'static str, Value) {
-        let key = rng.random_range(0..KEYS);
+        let key = self.keys.any(rng);
         let with = |value| Value::List(vec![Value::Int(key), value]);
-        match rng.random_range(0..10) {
-            0..5 => ("read", with(Value::Nil)),
-            5..8 => ("write", with(Value::Int(self.fresh.next()))),
-            _ => {
-                let change = vec![self.current(key), Value::Int(self.fresh.next())];
-                match change[0] {
-                    Value::Nil => ("read", with(Value::Nil)),
-                    _ => ("cas", with(Value::List(change))),
-                }
-            }
+        match (rng.random_range(0..10), self.current(key)) {
+            (0..5, _) | (8.., Value::Nil) => ("read", with(Value::Nil)),
+            (5..8, _) => ("write", with(self.value(rng))),
+            (_, old) => ("cas", with(Value::List(vec![old, self.value(rng)]))),
         }
     }
 
@@ -82,14 +120,23 @@ impl Model for Registers {
 
     fn last(&self) -> Vec<(&'static str, Value)> {
         let read = |key| ("final-read", Value::List(vec![Value::Int(key), Value::Nil]));
-        (0..KEYS).map(read).collect()
+        self.keys.first().map(read).collect()
     }
 }
 
+/// What `append` works on.
 #[derive(Default)]
-pub(super) struct Lists {
+pub struct Lists {
+    keys: Keys,
     fresh: Fresh,
     lists: BTreeMap<i64, Vec<i64>>,
+}
+
+impl Lists {
+    /// Empty ones.
+    pub fn new(keys: Keys) -> Self {
+        Self { keys, ..Self::default() }
+    }
 }
 
 fn micro(verb: &str, key: i64, value: Value) -> Value {
@@ -100,7 +147,7 @@ impl Model for Lists {
     fn next(&mut self, _: u64, rng: &mut StdRng) -> (&'static str, Value) {
         let mut micros = Vec::new();
         for _ in 0..rng.random_range(1..5) {
-            let key = rng.random_range(0..KEYS);
+            let key = self.keys.any(rng);
             micros.push(match rng.random_bool(0.5) {
                 true => micro("append", key, Value::Int(self.fresh.next())),
                 false => micro("r", key, Value::Nil),
@@ -127,7 +174,7 @@ impl Model for Lists {
     }
 
     fn last(&self) -> Vec<(&'static str, Value)> {
-        let reads = (0..KEYS).map(|key| micro("r", key, Value::Nil)).collect();
+        let reads = self.keys.first().map(|key| micro("r", key, Value::Nil)).collect();
         vec![("final-txn", Value::List(reads))]
     }
 }

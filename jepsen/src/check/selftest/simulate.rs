@@ -45,34 +45,57 @@ const fn workload(
 }
 
 /// A store and what its clients ask of it.
-pub(super) trait Model {
+pub trait Model {
     /// What a client does next.
     fn next(&mut self, process: u64, rng: &mut StdRng) -> (&'static str, Value);
     /// The one moment of an operation: its result, or `None` if it is refused without an effect.
     fn apply(&mut self, f: &str, value: &Value, time: u64) -> Option<Value>;
+    /// The operation that is applied next was invoked then: what a weaker store needs to know.
+    fn begun(&mut self, _time: u64) {}
     /// A client hears the result.
     fn heard(&mut self, _process: u64, _f: &str, _result: &Value) {}
     /// What is asked in the end.
     fn last(&self) -> Vec<(&'static str, Value)>;
 }
 
-pub(super) const CLIENTS: u64 = 5;
-const OPERATIONS: usize = 300;
+/// How much is asked of a store, and how often that goes wrong.
+#[derive(Debug, Clone, Copy)]
+pub struct Load {
+    /// Clients at a time.
+    pub clients: u64,
+    /// Operations of all together.
+    pub operations: usize,
+    /// Of a hundred those that end unknown, beside what crashes leave; with 0 there are none either.
+    pub unknown: u32,
+}
+
+/// That of the self-test.
+pub const LIGHT: Load = Load { clients: 5, operations: 300, unknown: 3 };
+/// Of a hundred operations those that fail.
+const FAILED: u32 = 3;
 const NODES: u64 = 3;
 const MILLISECOND: u64 = 1_000_000;
 
 /// The history of a correct system.
 pub(super) fn run(workload: &Workload, seed: u64) -> History {
+    history(&mut *(workload.model)(), LIGHT, seed)
+}
+
+/// What clients see of that store.
+pub fn history(model: &mut dyn Model, load: Load, seed: u64) -> History {
     let mut world = World {
         rng: StdRng::seed_from_u64(seed),
-        model: (workload.model)(),
+        model,
+        load,
         agenda: BinaryHeap::new(),
         open: Vec::new(),
         history: History::default(),
         now: 0,
     };
-    (0..CLIENTS).for_each(|client| world.plan(client, Step::Invoke(client)));
-    world.crash_sometimes();
+    (0..load.clients).for_each(|client| world.plan(client, Step::Invoke(client)));
+    if load.unknown > 0 {
+        world.crash_sometimes();
+    }
     while let Some(Reverse((time, _, step))) = world.agenda.pop() {
         world.now = time;
         world.go(step);
@@ -107,14 +130,16 @@ struct Open {
     process: u64,
     f: &'static str,
     value: Value,
+    begun: u64,
     /// The result, from the effect on; inside, `None` if it was refused.
     result: Option<Option<Value>>,
     completed: bool,
 }
 
-struct World {
+struct World<'a> {
     rng: StdRng,
-    model: Box<dyn Model>,
+    model: &'a mut dyn Model,
+    load: Load,
     /// By time, then by the order in which they were planned.
     agenda: BinaryHeap<Reverse<(u64, u64, Step)>>,
     open: Vec<Open>,
@@ -122,7 +147,7 @@ struct World {
     now: u64,
 }
 
-impl World {
+impl World<'_> {
     fn plan(&mut self, delay: u64, step: Step) {
         let order = self.rng.random();
         self.agenda.push(Reverse((self.now + delay, order, step)));
@@ -144,13 +169,14 @@ impl World {
     fn go(&mut self, step: Step) {
         match step {
             Step::Invoke(process) => {
-                if self.open.len() < OPERATIONS {
+                if self.open.len() < self.load.operations {
                     let (f, value) = self.model.next(process, &mut self.rng);
                     self.invoke(process, f, value);
                 }
             }
             Step::Effect(at) => {
-                let Open { f, value, .. } = &self.open[at];
+                let Open { f, value, begun, .. } = &self.open[at];
+                self.model.begun(*begun);
                 self.open[at].result = Some(self.model.apply(f, value, self.now));
             }
             Step::Complete(at, ending) => self.complete(at, ending),
@@ -166,15 +192,16 @@ impl World {
     fn invoke(&mut self, process: u64, f: &'static str, value: Value) {
         self.record(Kind::Invoke, process, f, value.clone());
         let at = self.open.len();
-        self.open.push(Open { process, f, value, result: None, completed: false });
+        self.open.push(Open { process, f, value, begun: self.now, result: None, completed: false });
         let (before, after) = (self.latency(), self.latency());
+        let known = 100 - self.load.unknown;
         match self.rng.random_range(0..100) {
-            0..94 => {
+            lot if lot + FAILED < known => {
                 self.plan(before, Step::Effect(at));
                 self.plan(before + after, Step::Complete(at, Ending::Answered));
             }
-            94..97 => self.plan(before, Step::Complete(at, Ending::Failed)),
-            97 => self.plan(before, Step::Complete(at, Ending::Unknown)),
+            lot if lot < known => self.plan(before, Step::Complete(at, Ending::Failed)),
+            lot if lot == known => self.plan(before, Step::Complete(at, Ending::Unknown)),
             _ => {
                 let late = self.rng.random_range(1..30) * before;
                 self.plan(late, Step::Effect(at));
@@ -201,7 +228,7 @@ impl World {
         if let (Ending::Failed, Some(event)) = (ending, self.history.events.last_mut()) {
             event.error = Some("refused".to_owned());
         }
-        let again = if kind == Kind::Info { process + CLIENTS } else { process };
+        let again = if kind == Kind::Info { process + self.load.clients } else { process };
         let pause = self.latency();
         self.plan(pause, Step::Invoke(again));
     }
@@ -212,6 +239,7 @@ impl World {
         for (f, value) in self.model.last() {
             self.now += MILLISECOND;
             self.record(Kind::Invoke, process, f, value.clone());
+            self.model.begun(self.now);
             let result = self.model.apply(crate::check::shape::verb(f), &value, self.now);
             self.record(Kind::Ok, process, f, result.unwrap_or(value));
         }

@@ -8,11 +8,10 @@ use rand::{RngExt, SeedableRng};
 use super::super::log::{Log, Micro};
 use super::{PATIENCE, check, types};
 use crate::check::Verdict;
-use crate::check::scripted::{Script, cases, list};
+use crate::check::scripted::{cases, list};
+use crate::check::selftest::models::Lists;
+use crate::check::selftest::simulate::{self, LIGHT, Load, Model};
 use crate::history::{History, Kind, Value};
-
-const LISTS: usize = 5;
-const PROCESSES: u64 = 6;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Isolation {
@@ -24,155 +23,64 @@ enum Isolation {
     ReadCommitted,
 }
 
-type Lists = [Vec<Value>; LISTS];
-
-/// A transaction in flight.
-struct Open {
-    process: u64,
-    steps: Vec<(usize, Option<i64>)>,
-    /// What the steps done so far saw.
-    seen: Vec<Value>,
-    began: Option<Lists>,
-    /// Its result, once it is over.
-    outcome: Option<Kind>,
-}
-
-impl Open {
-    fn append_all(&self, lists: &mut Lists) {
-        for &(key, element) in &self.steps {
-            lists[key].extend(element.map(Value::Int));
-        }
-    }
-
-    /// What step `number` sees, of `lists` and the transaction's own appends.
-    fn sees(&self, number: usize, lists: &Lists) -> Value {
-        let (key, element) = self.steps[number];
-        let own =
-            self.steps[..number].iter().filter(|step| step.0 == key).filter_map(|step| step.1);
-        let read = || list(lists[key].iter().cloned().chain(own.map(Value::Int)));
-        element.map_or_else(read, Value::Int)
-    }
-
-    fn value(&self, kind: Kind) -> Value {
-        list(self.steps.iter().enumerate().map(|(number, &(key, element))| {
-            let verb = if element.is_some() { "append" } else { "r" };
-            let seen = match element {
-                None if kind == Kind::Ok => self.seen[number].clone(),
-                None => Value::Nil,
-                Some(element) => Value::Int(element),
-            };
-            list([Value::Keyword(verb.into()), Value::Int(key as i64), seen])
-        }))
-    }
-}
-
-struct Simulation {
+/// Lists that can be read as they were.
+struct Store {
     isolation: Isolation,
-    random: StdRng,
-    script: Script,
-    lists: Lists,
-    idle: Vec<u64>,
-    open: Vec<Open>,
-    /// Given up by their clients, but perhaps still to take effect.
-    lost: Vec<Open>,
-    processes: u64,
-    elements: i64,
+    /// What is asked of them.
+    clients: Lists,
+    /// List, element, and when that was committed.
+    appends: Vec<(Value, Value, u64)>,
+    begun: u64,
 }
 
-impl Simulation {
-    fn run(isolation: Isolation, seed: u64) -> History {
-        let mut simulation = Self {
-            isolation,
-            random: StdRng::seed_from_u64(seed),
-            script: Script::default(),
-            lists: Lists::default(),
-            idle: (0..PROCESSES).collect(),
-            open: Vec::new(),
-            lost: Vec::new(),
-            processes: PROCESSES,
-            elements: 0,
-        };
-        (0..800).for_each(|_| simulation.step());
-        while !simulation.open.is_empty() {
-            simulation.proceed();
-        }
-        simulation.read_all();
-        simulation.script.history
+impl Model for Store {
+    fn next(&mut self, process: u64, rng: &mut StdRng) -> (&'static str, Value) {
+        self.clients.next(process, rng)
     }
 
-    fn step(&mut self) {
-        if let Some(late) = self.lost.pop_if(|_| self.random.random_bool(0.1)) {
-            late.append_all(&mut self.lists);
-        }
-        if self.open.is_empty() || !self.idle.is_empty() && self.random.random_bool(0.3) {
-            self.invoke();
-        } else {
-            self.proceed();
-        }
+    fn begun(&mut self, time: u64) {
+        self.begun = time;
     }
 
-    fn invoke(&mut self) {
-        let process = self.idle.swap_remove(self.random.random_range(0..self.idle.len()));
-        let count = self.random.random_range(1..=4);
-        let steps = (0..count).map(|_| {
-            self.elements += 1;
-            let append = self.random.random_bool(0.5).then_some(self.elements);
-            (self.random.random_range(0..LISTS), append)
-        });
-        let steps = steps.collect();
-        let open = Open { process, steps, seen: Vec::new(), began: None, outcome: None };
-        self.script.event(process, Kind::Invoke, "txn", open.value(Kind::Invoke));
-        self.open.push(open);
-    }
-
-    /// One of those in flight does its next step, or completes.
-    fn proceed(&mut self) {
-        let place = self.random.random_range(0..self.open.len());
-        let open = &mut self.open[place];
-        let gives_up = self.random.random_bool(0.01);
-        if gives_up || open.outcome.is_some() {
-            return self.complete(place, gives_up);
-        }
-        let began = open.began.get_or_insert_with(|| self.lists.clone());
-        let began =
-            if self.isolation == Isolation::Snapshot { began.clone() } else { self.lists.clone() };
-        let steps =
-            if self.isolation == Isolation::StrictSerializable { open.steps.len() } else { 1 };
-        for number in (0..open.steps.len()).skip(open.seen.len()).take(steps) {
-            let seen = open.sees(number, &began);
-            open.seen.push(seen);
-        }
-        if open.seen.len() == open.steps.len() {
-            let conflict = |(key, element): &(usize, Option<i64>)| {
-                element.is_some() && self.lists[*key].len() != began[*key].len()
+    fn apply(&mut self, _: &str, value: &Value, now: u64) -> Option<Value> {
+        let Value::List(steps) = value else { panic!() };
+        let (mut own, mut results) = (Vec::<(Value, Value, u64)>::new(), Vec::new());
+        for (done, step) in (1..).zip(steps) {
+            let Value::List(step) = step else { panic!() };
+            let [verb, key, element] = &step[..] else { panic!() };
+            let as_of = match self.isolation {
+                Isolation::StrictSerializable => now,
+                Isolation::Snapshot => self.begun,
+                Isolation::ReadCommitted => {
+                    self.begun + (now - self.begun) * done / steps.len() as u64
+                }
             };
-            let refused = open.steps.iter().any(conflict) || self.random.random_bool(0.05);
-            open.outcome = Some(if refused { Kind::Fail } else { Kind::Ok });
-            if !refused {
-                open.append_all(&mut self.lists);
-            }
+            let mut committed = self.appends.iter().filter(|(list, ..)| list == key);
+            let result = if *element == Value::Nil {
+                let own = own.iter().filter(|(list, ..)| list == key);
+                let seen = committed.filter(|(.., time)| *time <= as_of).chain(own);
+                list(seen.map(|(_, element, _)| element.clone()))
+            } else if self.isolation == Isolation::Snapshot && committed.any(|it| it.2 > as_of) {
+                return None;
+            } else {
+                own.push((key.clone(), element.clone(), now));
+                element.clone()
+            };
+            results.push(list([verb.clone(), key.clone(), result]));
         }
+        self.appends.extend(own);
+        Some(list(results))
     }
 
-    fn complete(&mut self, place: usize, gives_up: bool) {
-        let open = self.open.swap_remove(place);
-        self.processes += u64::from(gives_up);
-        self.idle.push(if gives_up { self.processes } else { open.process });
-        let kind = open.outcome.filter(|_| !gives_up).unwrap_or(Kind::Info);
-        self.script.event(open.process, kind, "txn", open.value(kind));
-        if open.outcome.is_none() && self.isolation == Isolation::StrictSerializable {
-            self.lost.push(open);
-        }
+    fn last(&self) -> Vec<(&'static str, Value)> {
+        self.clients.last()
     }
+}
 
-    fn read_all(&mut self) {
-        let steps = (0..LISTS).map(|key| (key, None)).collect();
-        let process = self.processes + 1;
-        let mut open = Open { process, steps, seen: Vec::new(), began: None, outcome: None };
-        open.seen = (0..LISTS).map(|key| open.sees(key, &self.lists)).collect();
-        self.script.event(process, Kind::Invoke, "final-txn", open.value(Kind::Invoke));
-        self.script.event(process, Kind::Ok, "final-txn", open.value(Kind::Ok));
-    }
+/// So long that some append surely fails.
+fn simulated(isolation: Isolation, seed: u64) -> History {
+    let mut store = Store { isolation, clients: Lists::default(), appends: Vec::new(), begun: 0 };
+    simulate::history(&mut store, Load { operations: 600, ..LIGHT }, seed)
 }
 
 /// A read that is the only step of its transaction on its list: which completion, which step, which
@@ -225,7 +133,7 @@ fn judge_changed(
     change: impl Fn(&mut StdRng, &Log<'_>, &[Read], &Read) -> Option<Vec<Value>>,
 ) -> Vec<String> {
     let random = &mut StdRng::seed_from_u64(!seed);
-    let history = Simulation::run(Isolation::StrictSerializable, seed);
+    let history = simulated(Isolation::StrictSerializable, seed);
     let log = Log::read(&history).unwrap();
     let reads = reads(&log);
     let changed = reads.iter().filter_map(|read| Some((read, change(random, &log, &reads, read)?)));
@@ -241,7 +149,7 @@ proptest! {
 
     #[test]
     fn a_strictly_serializable_store_is_valid(seed: u64) {
-        let finding = check(&Simulation::run(Isolation::StrictSerializable, seed), PATIENCE);
+        let finding = check(&simulated(Isolation::StrictSerializable, seed), PATIENCE);
         prop_assert_eq!(finding.verdict, Verdict::Valid, "{}", finding.summary);
     }
 
@@ -298,13 +206,13 @@ proptest! {
     /// as a snapshot is of the transaction's beginning.
     #[test]
     fn snapshot_isolation_has_write_skew_and_nothing_stronger(seed: u64) {
-        let types = types(&check(&Simulation::run(Isolation::Snapshot, seed), PATIENCE));
+        let types = types(&check(&simulated(Isolation::Snapshot, seed), PATIENCE));
         prop_assert!(types.iter().all(|name| name.starts_with("G2-item")), "{:?}", types);
     }
 
     #[test]
     fn read_committed_has_read_skew_and_lost_updates_too(seed: u64) {
-        let types = types(&check(&Simulation::run(Isolation::ReadCommitted, seed), PATIENCE));
+        let types = types(&check(&simulated(Isolation::ReadCommitted, seed), PATIENCE));
         let forbidden = ["G0", "G1", "garbage-read", "duplicate-elements", "dirty-update"];
         let is_allowed = |name: &String| !forbidden.iter().any(|prefix| name.starts_with(prefix));
         prop_assert!(types.iter().all(is_allowed), "{:?}", types);
@@ -315,7 +223,7 @@ proptest! {
 #[test]
 fn weaker_stores_are_found_to_be_weaker() {
     let shown = |isolation, name: &str| {
-        let histories = (0..20).map(|seed| Simulation::run(isolation, seed));
+        let histories = (0..20).map(|seed| simulated(isolation, seed));
         let found = histories.map(|history| types(&check(&history, PATIENCE)));
         found.filter(|types| types.iter().any(|found| found == name)).count()
     };
