@@ -98,6 +98,8 @@ pub struct Options {
     pub mode: Mode,
     /// What they are.
     pub target: Target,
+    /// Nodes that run another binary of Talus than the target's.
+    pub binaries: Vec<(u32, PathBuf)>,
     /// Where their logs and data go; it is made if it is not there.
     pub dir: PathBuf,
     /// Settings of Talus.
@@ -175,9 +177,16 @@ pub fn lacks(mode: Mode) -> Vec<String> {
 }
 
 impl Options {
+    /// What that node is.
+    pub fn target_of(&self, node: u32) -> Target {
+        let own = self.binaries.iter().rfind(|(of, _)| *of == node);
+        own.map_or_else(|| self.target.clone(), |(_, binary)| Target::Talus(binary.clone()))
+    }
+
     /// What the machine lacks for this very cluster.
     pub fn lacks(&self) -> Vec<String> {
         let mut lacks = [lacks(self.mode), self.target.lacks()].concat();
+        lacks.extend(self.binaries.iter().flat_map(|(node, _)| self.target_of(*node).lacks()));
         if self.disk == Disk::Ext4 {
             lacks.extend(disk::lacks());
         }

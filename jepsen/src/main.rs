@@ -91,6 +91,9 @@ struct Common {
     /// The server binary [default: talus beside this program, or else in PATH]
     #[arg(long, value_name = "PATH", env = "TALUS")]
     talus: Option<PathBuf>,
+    /// Another binary for one node, as during an upgrade; may be repeated
+    #[arg(long = "talus-of", value_name = "NODE=PATH", value_parser = binary)]
+    binaries: Vec<(u32, PathBuf)>,
     /// Faults leave a majority whole, and service must go on
     #[arg(long)]
     liveness: bool,
@@ -215,6 +218,12 @@ fn fault(name: &str) -> Result<String, String> {
         .ok_or_else(|| format!("there are: none, {}", nemesis::names().join(", ")))
 }
 
+fn binary(text: &str) -> Result<(u32, PathBuf), String> {
+    let parts = text.split_once('=').and_then(|(node, path)| Some((node.parse().ok()?, path)));
+    let (node, path) = parts.ok_or("must be NODE=PATH")?;
+    Ok((node, whole(Path::new(path))?))
+}
+
 fn mutant(id: &str) -> Result<String, String> {
     let ids: Vec<&str> = mutants::MUTANTS.iter().map(|mutant| mutant.id).collect();
     ids.contains(&id).then(|| id.to_owned()).ok_or_else(|| format!("there are: {}", ids.join(", ")))
@@ -278,6 +287,7 @@ impl Common {
             dir: whole(&out)?,
             mode: self.mode(),
             target,
+            binaries: self.binaries.clone(),
             rate: self.rate.unwrap_or(rate),
             concurrency: self.concurrency,
             liveness: self.liveness,

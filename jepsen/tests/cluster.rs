@@ -44,6 +44,7 @@ fn options(mode: Mode, dir: &Path) -> Option<Options> {
         nodes: 3,
         mode,
         target: Target::Talus(talus.into()),
+        binaries: Vec::new(),
         dir: dir.to_owned(),
         settings: Vec::new(),
         disk: if has_disks { Disk::Ext4 } else { Disk::Plain },

@@ -106,6 +106,7 @@ fn talus(dir: &Path) -> Option<Cluster> {
         nodes: 1,
         mode: Mode::Loopback,
         target: Target::Talus(talus.into()),
+        binaries: Vec::new(),
         dir: dir.to_owned(),
         settings: Vec::new(),
         disk: Disk::Plain,

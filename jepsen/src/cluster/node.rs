@@ -85,7 +85,8 @@ impl Node {
         if self.store.is_filled() {
             process::note(&self.log, crashes::DISK_FULL);
         }
-        for mut command in shared.options.target.commands(site, &shared.options.settings)? {
+        let target = shared.options.target_of(self.number);
+        for mut command in target.commands(site, &shared.options.settings)? {
             if let Some(group) = &self.group {
                 command = group.around(&command);
             }

@@ -60,6 +60,8 @@ pub struct Config {
     pub mode: Mode,
     /// What is run.
     pub target: Target,
+    /// Nodes that run another binary of Talus.
+    pub binaries: Vec<(u32, PathBuf)>,
     /// Operations a second and client.
     pub rate: f64,
     /// Clients a node.
@@ -104,6 +106,10 @@ impl Config {
         if !self.is_talus() && !self.settings.is_empty() {
             return Err("settings can only be given to Talus".to_owned());
         }
+        let is_of_talus = |node: &u32| self.is_talus() && (1..=self.nodes).contains(node);
+        if let Some((node, _)) = self.binaries.iter().find(|(node, _)| !is_of_talus(node)) {
+            return Err(format!("there is no node {node} of Talus to run another binary"));
+        }
         if self.nodes == 0 || self.concurrency == 0 || self.rate.is_nan() || self.rate <= 0.0 {
             return Err("nodes, concurrency and rate must be more than nothing".to_owned());
         }
@@ -146,6 +152,7 @@ impl Config {
             nodes: self.nodes,
             mode: self.mode,
             target: self.target.clone(),
+            binaries: self.binaries.clone(),
             dir: self.nodes_dir(),
             settings: settings.into_iter().collect(),
             disk: needs.disk(),
@@ -235,6 +242,18 @@ mod tests {
         let told = " --set raft.election_timeout_min_ms=400 --set raft.log_cache_bytes=9mb ";
         assert!(command.contains(told), "{command}");
         assert!(config.possible().unwrap_err().contains("only be given to Talus"));
+    }
+
+    #[test]
+    fn a_node_may_run_another_binary() {
+        let (usual, other) = (Target::Talus("/bin/true".into()), PathBuf::from("/bin/false"));
+        let mut config =
+            Config { target: usual.clone(), binaries: vec![(2, other.clone())], ..config() };
+        let options = config.options();
+        assert_eq!([1, 2].map(|node| options.target_of(node)), [usual, Target::Talus(other)]);
+        assert!(command::of(&config).contains(" --talus-of 2=/bin/false "));
+        config.nodes = 1;
+        assert!(config.possible().unwrap_err().contains("no node 2"));
     }
 
     #[test]

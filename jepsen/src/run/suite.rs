@@ -161,7 +161,11 @@ pub fn control(base: &Config, stop: &AtomicBool) -> Verdict {
     let base = Config { dir: base.dir.join("controls"), ..base.clone() };
     let mut worst = Verdict::Valid;
     for (number, (target, job, fault)) in CONTROLS.iter().enumerate() {
-        let config = Config { target: target.clone(), ..configure(&base, job, number) };
+        let config = Config {
+            target: target.clone(),
+            binaries: Vec::new(),
+            ..configure(&base, job, number)
+        };
         match config.possible() {
             Ok(_) => worst = worst.max(as_known(*fault, &play([config], stop))),
             Err(why) => {
@@ -383,6 +387,7 @@ pub(super) mod tests {
             dir: PathBuf::new(),
             mode: Mode::Loopback,
             target: Target::Sentinel,
+            binaries: Vec::new(),
             rate: 1.0,
             concurrency: 1,
             liveness: false,
