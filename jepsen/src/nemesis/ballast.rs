@@ -8,6 +8,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use super::effect::Outcome;
+use crate::client::encode;
 use crate::cluster::{Cluster, Problem};
 
 const KEYS: usize = 32;
@@ -19,25 +20,38 @@ const PATIENCE: Duration = Duration::from_secs(2);
 
 /// Writes two megabytes through the node.
 pub fn write(cluster: &Cluster, node: u32) -> Outcome {
+    send(cluster, node, 1)
+}
+
+/// The same in fewer round trips, for whoever must be done soon on a slow machine, too.
+pub fn pour(cluster: &Cluster, node: u32) -> Outcome {
+    send(cluster, node, KEYS / 2)
+}
+
+fn send(cluster: &Cluster, node: u32, at_once: usize) -> Outcome {
     let at = cluster.redis(node);
-    let written = cluster.network().among_clients(|| write_all(at))?;
+    let written = cluster.network().among_clients(|| write_all(at, at_once))?;
     written.map_err(|error| Problem::new("ballast", error))
 }
 
-fn write_all(at: SocketAddr) -> io::Result<()> {
+fn write_all(at: SocketAddr, at_once: usize) -> io::Result<()> {
     let mut stream = TcpStream::connect_timeout(&at, PATIENCE)?;
     stream.set_read_timeout(Some(PATIENCE))?;
     stream.set_write_timeout(Some(PATIENCE))?;
     let (mut value, mut reply) = (vec![0; VALUE_BYTES], [0; 5]);
-    for key in 0..KEYS {
-        // Random, so that nothing makes it smaller on its way.
-        rand::fill(&mut value[..]);
-        let key = format!("large:{key}");
-        let head = format!("*3\r\n$3\r\nSET\r\n${}\r\n{key}\r\n${VALUE_BYTES}\r\n", key.len());
-        stream.write_all(&[head.as_bytes(), &value, b"\r\n"].concat())?;
-        stream.read_exact(&mut reply)?;
-        if reply != *b"+OK\r\n" {
-            return Err(io::Error::other(String::from_utf8_lossy(&reply).into_owned()));
+    for first in (0..KEYS).step_by(at_once) {
+        for key in first..first + at_once {
+            // Random, so that nothing makes it smaller on its way.
+            rand::fill(&mut value[..]);
+            let mut request = Vec::new();
+            encode(&[b"SET", format!("large:{key}").as_bytes(), &value], &mut request);
+            stream.write_all(&request)?;
+        }
+        for _ in 0..at_once {
+            stream.read_exact(&mut reply)?;
+            if reply != *b"+OK\r\n" {
+                return Err(io::Error::other(String::from_utf8_lossy(&reply).into_owned()));
+            }
         }
     }
     Ok(())

@@ -46,13 +46,13 @@ fn kept_bytes(cluster: &Cluster, node: u32) -> Result<usize, Trouble> {
 /// Writes until an entry that the follower cannot have yet has more than `bytes` behind it. Its index.
 fn outrun(cluster: &Cluster, bytes: usize, lasts: impl Fn() -> bool) -> Result<f64, Problem> {
     let leader = leader(cluster)?;
-    ballast::write(cluster, leader)?;
+    ballast::pour(cluster, leader)?;
     let index = cluster.metric(leader, "talus_raft_last_log_index")?;
     for _ in 0..=bytes.div_ceil(ballast::BYTES) {
         if !lasts() {
             return Err(Problem::new("crawl", "there was no time to outrun the follower"));
         }
-        ballast::write(cluster, leader)?;
+        ballast::pour(cluster, leader)?;
     }
     // Only what a snapshot holds can go.
     cluster.snapshot(leader).map(|()| index)

@@ -41,7 +41,7 @@ pub(super) fn memory<'a>(
 
 fn press(cluster: &Cluster, node: u32, limit: u64, until: &Until<'_>) -> Outcome {
     // What is asked for must be there, and the node must serve.
-    retry(until.end, || ballast::write(cluster, node))?;
+    retry(until.end, || ballast::pour(cluster, node))?;
     let (at, requests) = (cluster.redis(node), requests(2 * limit as usize / HOGS));
     let held = cluster.network().among_clients(|| hold(at, &requests, until))?;
     held.map_err(|error| Problem::new("hogs", error))
