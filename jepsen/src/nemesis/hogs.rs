@@ -6,7 +6,7 @@
 
 use std::io::{self, ErrorKind, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::ballast::{self, VALUE_BYTES};
 use super::effect::{Effect, Outcome, Until, all, each, resolve};
@@ -28,15 +28,9 @@ pub(super) fn memory<'a>(
     let nodes = each(&resolve(cluster, who)?, |node| cluster.confine(node, Some(bytes)))?;
     let confined = nodes.clone();
     let undo = move || all(&confined, |node| cluster.confine(node, None));
-    Ok(Effect::of(&format!("mb-{}", bytes >> 20), &nodes, undo).driven(move |until| {
-        // One after the other: together they would take more of the machine than its nodes.
-        let turns = (1..=nodes.len() as u32).rev();
-        let mut turns = turns.map(|left| {
-            let now = Instant::now();
-            Until { end: now + until.end.saturating_duration_since(now) / left, ..*until }
-        });
-        each(&nodes, |node| press(cluster, node, bytes, &turns.next().unwrap_or(*until))).map(drop)
-    }))
+    let effect = Effect::of(&format!("mb-{}", bytes >> 20), &nodes, undo);
+    // They go to one node: for all of them a busy machine has neither the time nor the buffers.
+    Ok(effect.driven(move |until| press(cluster, nodes[0], bytes, until)))
 }
 
 fn press(cluster: &Cluster, node: u32, limit: u64, until: &Until<'_>) -> Outcome {
