@@ -85,6 +85,8 @@ pub struct Client {
     waiting: Vec<u8>,
     deadline: Instant,
     broken: bool,
+    /// Whether the server may still watch keys for it.
+    watches: bool,
 }
 
 impl Client {
@@ -94,7 +96,7 @@ impl Client {
         let stream = TcpStream::connect_timeout(&address, PATIENCE).map_err(refused)?;
         stream.set_nodelay(true).map_err(refused)?;
         let deadline = Instant::now() + PATIENCE;
-        Ok(Self { stream, waiting: Vec::new(), deadline, broken: false })
+        Ok(Self { stream, waiting: Vec::new(), deadline, broken: false, watches: false })
     }
 
     /// Begins an operation: its time starts now.
@@ -105,6 +107,12 @@ impl Client {
     /// Whether it can never be used again.
     pub fn is_broken(&self) -> bool {
         self.broken
+    }
+
+    /// Whether another operation can begin. Not after one that ended between WATCH and EXEC: its keys
+    /// would fail the next transaction, which would be taken for a condition that did not hold.
+    pub fn is_reusable(&self) -> bool {
+        !self.broken && !self.watches
     }
 
     /// A command that changes nothing.
@@ -130,6 +138,7 @@ impl Client {
 
     /// WATCH.
     pub fn watch(&mut self, keys: &[&str]) -> Result<(), Trouble> {
+        self.watches = true;
         self.read(&[&["WATCH"], keys].concat())?.expect_ok()
     }
 
@@ -137,6 +146,7 @@ impl Client {
     pub fn give_up(&mut self, why: impl Into<String>) -> Trouble {
         let ended = self.read(&["UNWATCH"]).and_then(Reply::expect_ok);
         self.broken |= ended.is_err();
+        self.watches = false;
         Trouble::Unmet(why.into())
     }
 
@@ -170,7 +180,9 @@ impl Client {
         encode(&["EXEC"], &mut bytes);
         self.send(&bytes)?;
         let refused = self.queued(commands.len())?;
-        match (self.receive()?, refused) {
+        let reply = self.receive()?;
+        self.watches &= matches!(reply, Reply::Error(_));
+        match (reply, refused) {
             (Reply::Error(_), Some(error)) => Err(Trouble::Refused(error)),
             (reply, Some(error)) => {
                 Err(Trouble::Impossible(format!("EXEC gave {reply:?} after {error:?}")))

@@ -64,7 +64,7 @@ impl<'a> Seat<'a> {
 
     /// The connection, for one operation from now.
     pub fn redis(&mut self) -> Result<&mut Client, Trouble> {
-        let client = match self.client.take().filter(|client| !client.is_broken()) {
+        let client = match self.client.take().filter(Client::is_reusable) {
             Some(client) => client,
             None => Client::connect(self.address()?)?,
         };

@@ -57,6 +57,24 @@ fn hear(stream: &mut TcpStream, heard: &mut String, end: &str) {
     }
 }
 
+#[test]
+fn keys_that_one_operation_watched_are_not_left_to_the_next() {
+    let is_reusable = |then: &[Step], finish: fn(&mut Client)| {
+        let (address, served) = stub([&[Hear("k\r\n"), say("+OK\r\n")], then].concat());
+        let mut client = Client::connect(address).unwrap();
+        client.watch(&["k"]).unwrap();
+        finish(&mut client);
+        served.join().unwrap();
+        client.is_reusable()
+    };
+    let refused = [Hear("other\r\n"), say("-CLUSTERDOWN no leader\r\n")];
+    assert!(!is_reusable(&refused, |client| drop(client.read(&["GET", "other"]))));
+    let unwatched = [Hear("UNWATCH\r\n"), say("+OK\r\n")];
+    assert!(is_reusable(&unwatched, |client| drop(client.give_up("held"))));
+    let overtaken = [Hear("MULTI\r\n"), say("+OK\r\n"), Hear("EXEC\r\n"), say("*-1\r\n")];
+    assert!(is_reusable(&overtaken, |client| drop(client.transact(&[]))));
+}
+
 const SET: [&str; 3] = ["SET", "k", "v"];
 
 /// How a write, and a read, end against a stub.
