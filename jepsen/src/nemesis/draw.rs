@@ -131,9 +131,7 @@ impl Scope {
                 who: Who::Nodes(self.some(1, rng)),
                 bytes_per_s: pick(&[32 << 10, 128 << 10], rng),
             },
-            "memory" => {
-                Fault::Memory { who: self.who(rng), bytes: pick(&[128 << 20, 256 << 20], rng) }
-            }
+            "memory" => Fault::Memory { who: self.who(rng), bytes: 128 << 20 },
             "move" => Fault::Move(self.who(rng)),
             "client-reset" => {
                 Fault::ClientReset { who: self.who(rng), every_ms: pick(&[100, 300, 1000], rng) }

@@ -65,7 +65,7 @@ pub const SMOKE: &[Job] = &[
     job("append-lua", &["failover"], 3, 12),
 ];
 
-/// About an hour with the controls: every workload, every nemesis, alone and together, and
+/// Well over an hour with the controls: every workload, every nemesis, alone and together, and
 /// clusters of one; and some of which a majority stays whole.
 pub const FULL: &[Job] = &[
     job("append", &[], 5, 20),
@@ -137,16 +137,16 @@ pub const FULL: &[Job] = &[
     job("random", &["slow", "slow-fsync", "failover"], 3, 60),
     job("random", &["outage"], 3, 40),
     job("ttl", &["clock-ahead"], 3, 30),
-    job("ttl", &["clock-ahead", "kill", "partition"], 5, 45),
+    job("ttl", &["clock-ahead", "kill", "partition"], 5, 60),
     job("set", &["disk-low"], 3, 45),
     live("append", &["disk-low"], 3, 30),
     live("append", &["crawl"], 3, 30),
     job("set", &["memory"], 3, 45),
     job("append", &["move"], 3, 45),
-    job("set", &["move", "partition", "member"], 5, 45),
-    job("append", &["client-reset", "client-cut", "transfer"], 3, 45),
-    job("register", &["client-reset", "client-cut"], 3, 30),
-    job("blocking", &["client-reset", "client-cut"], 3, 30),
+    job("set", &["move", "partition", "member"], 5, 60),
+    job("append", &["client-reset", "client-cut", "transfer"], 3, 60),
+    job("register", &["client-reset", "client-cut"], 3, 45),
+    job("blocking", &["client-reset", "client-cut"], 3, 45),
 ];
 
 /// Systems of which it is known how they fare, and which checker finds fault with them: a harness
