@@ -167,7 +167,7 @@ struct Tabulate {
 enum Which {
     /// Three minutes, with the self-test
     Smoke,
-    /// An hour, with runs of etcd, which keeps its promise, and Sentinel, which does not
+    /// Well over an hour, with runs of etcd, which keeps its promise, and Sentinel, which does not
     Full,
 }
 
