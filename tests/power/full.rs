@@ -126,11 +126,16 @@ fn a_follower_without_a_reserve_takes_no_more_than_fits() {
     else {
         return;
     };
+    // Who has led has greeted all others. Without a free byte it could not write their starts down, and would not learn
+    // that they have room.
     let (cluster, nodes) = (&machines.cluster, machines.by_role());
-    let (leader, full) = (&cluster.nodes[nodes[0]], &cluster.nodes[nodes[1]]);
+    let (full, leader) = (&cluster.nodes[nodes[0]], &cluster.nodes[nodes[1]]);
+    let to = cluster.id(nodes[1]).to_string();
+    cluster.wait_for("it to hand over", |_| full.cli(&["transfer", &to]).0 == 0);
+    cluster.await_health();
     let is_ready = || ureq::get(url_at(full.port, "/health/ready")).call().is_ok();
     cluster.wait_for("it to be ready", |_| is_ready());
-    let filler = take_the_rest(&machines.disks[nodes[1]]);
+    let filler = take_the_rest(&machines.disks[nodes[0]]);
     cluster.wait_for("it to say so", |_| !is_ready());
     assert_eq!(write(leader, "meanwhile", 300).acknowledged.len(), 300);
     std::fs::remove_file(filler).unwrap();
