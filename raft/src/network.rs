@@ -1,6 +1,6 @@
 //! Consensus traffic to the other members, the calling side.
 //!
-//! Replication uses one stream with appends in flight; heartbeats are single calls on another
+//! Replication uses one stream with appends in flight; heartbeats follow each other on a stream of another
 //! connection, so that neither waits for the other. Errors tell openraft what to do next: a node
 //! that cannot be reached or refuses is left alone for a while, anything else is tried again.
 
@@ -43,8 +43,10 @@ use crate::speakers::Speakers;
 use crate::stage::{Meter, OnStage};
 use crate::types::{ClusterId, LeaderId, LogId, Node, NodeId, ShardId, Types, Vote};
 use answers::{Answers, Unanswered, answers};
+pub(crate) use calls::Calls;
 
 mod answers;
+mod calls;
 
 type Snapshot = openraft::Snapshot<LeaderId, NodeId, Node, SnapshotDir>;
 
@@ -103,6 +105,7 @@ impl Network {
             purpose,
             logged: node.clone(),
             connection: None,
+            heartbeats: Calls::default(),
             peers: self.peers.clone(),
             options: Arc::clone(&self.options),
             growth: Arc::clone(&self.growth),
@@ -136,6 +139,7 @@ pub(crate) struct Client {
     logged: Node,
     /// Where it was after so many moves of members.
     connection: Option<(u64, ConsensusClient<Channel>)>,
+    heartbeats: Calls<wire::AppendRequest, wire::AppendReply>,
     peers: Peers,
     options: Arc<Options>,
     growth: Arc<Growth>,
@@ -304,8 +308,15 @@ impl<S: StateMachine> RaftNetworkV2<Types<S>> for Client {
             request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
         let message = append_out(self.route::<S>(option.hard_ttl()).await?, &request);
         let mut client = self.connected::<S>()?;
-        let call = client.append_once(Meter(Arc::clone(&self.on_stage)).sent(message));
+        let message = Meter(Arc::clone(&self.on_stage)).sent(message);
+        let mut calls = std::mem::take(&mut self.heartbeats);
+        let call = calls.call(self.target, message, |requests| client.append(requests));
+        let call = call.map_ok(tonic::Response::new);
         let reply = self.call::<S, _>(RPCTypes::AppendEntries, option.hard_ttl(), call).await?;
+        // Any other answer ends a stream of appends.
+        if matches!(reply.outcome, Some(wire::append_reply::Outcome::Matched(_))) {
+            self.heartbeats = calls;
+        }
         Ok(match append_result::<S>(reply)? {
             Ok(matched) if matched == last => AppendEntriesResponse::Success,
             Ok(matched) => AppendEntriesResponse::PartialSuccess(matched),

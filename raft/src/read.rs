@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use crate::adapter::Adapter;
 use crate::machine::StateMachine;
 use crate::mutant::Mutant;
-use crate::network::Sender;
+use crate::network::{Calls, Sender};
 use crate::options::Options;
 use crate::peers::{Peers, Purpose};
 use crate::types::{Node, NodeId, Types};
@@ -110,6 +110,9 @@ pub(crate) struct Rounds<S: StateMachine> {
     pub options: Arc<Options>,
 }
 
+/// The way to the leader.
+type Indexes = Calls<wire::ReadIndexRequest, wire::ReadIndexReply>;
+
 /// What a round found out.
 enum Round {
     Index(u64),
@@ -132,6 +135,7 @@ impl<S: StateMachine> Rounds<S> {
     async fn run(self, mut asks: mpsc::Receiver<Ask>) {
         let mut waiting = Vec::new();
         let mut failure = ReadError::NoLeader;
+        let mut calls = Indexes::default();
         loop {
             if waiting.is_empty() {
                 match asks.recv().await {
@@ -151,7 +155,7 @@ impl<S: StateMachine> Rounds<S> {
             if waiting.is_empty() {
                 continue;
             }
-            match self.round(&mut waiting).await {
+            match self.round(&mut waiting, &mut calls).await {
                 Ok(index) => self.release(std::mem::take(&mut waiting), index),
                 Err(ReadError::Stopped) => {
                     waiting.drain(..).for_each(|ask| ask.fail(ReadError::Stopped));
@@ -167,7 +171,7 @@ impl<S: StateMachine> Rounds<S> {
     }
 
     /// One attempt. Other nodes that asked a node which does not lead are told so.
-    async fn round(&self, waiting: &mut Vec<Ask>) -> Result<u64, ReadError> {
+    async fn round(&self, waiting: &mut Vec<Ask>, calls: &mut Indexes) -> Result<u64, ReadError> {
         let leader = match self.as_leader().await {
             Round::Index(index) => return Ok(index),
             Round::Failed(error) => return Err(error),
@@ -183,7 +187,7 @@ impl<S: StateMachine> Rounds<S> {
             return Err(ReadError::NoLeader);
         }
         let (id, node) = leader.ok_or(ReadError::NoLeader)?;
-        self.ask_leader(id, &node).await
+        self.ask_leader(id, &node, calls).await
     }
 
     async fn as_leader(&self) -> Round {
@@ -202,7 +206,12 @@ impl<S: StateMachine> Rounds<S> {
         }
     }
 
-    async fn ask_leader(&self, id: NodeId, node: &Node) -> Result<u64, ReadError> {
+    async fn ask_leader(
+        &self,
+        id: NodeId,
+        node: &Node,
+        calls: &mut Indexes,
+    ) -> Result<u64, ReadError> {
         if id == self.sender.node {
             // It was just elected, or is about to hand over.
             return Err(ReadError::NoLeader);
@@ -212,8 +221,16 @@ impl<S: StateMachine> Rounds<S> {
         let mut client = client.map_err(|_| ReadError::NoLeader)?;
         let route = Some(self.sender.route(id).ok_or(ReadError::NoLeader)?);
         let request = wire::ReadIndexRequest { route };
-        let reply = timeout(self.options.lease(), client.read_index(request)).await;
-        match reply.ok().and_then(Result::ok).and_then(|reply| reply.into_inner().outcome) {
+        let asked = async {
+            match calls.call(id, request.clone(), |requests| client.read_indexes(requests)).await {
+                Err(status) if status.code() == tonic::Code::Unimplemented => {
+                    client.read_index(request).await.map(tonic::Response::into_inner)
+                }
+                reply => reply,
+            }
+        };
+        let reply = timeout(self.options.lease(), asked).await;
+        match reply.ok().and_then(Result::ok).and_then(|reply| reply.outcome) {
             Some(Outcome::Index(index)) => Ok(index),
             Some(Outcome::Unavailable(_)) => Err(ReadError::NoQuorum),
             Some(Outcome::Leader(_)) | None => Err(ReadError::NoLeader),

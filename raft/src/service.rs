@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::ready;
-use futures::stream::{self, BoxStream, StreamExt};
+use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, StreamAppendError, StreamAppendResult,
     TransferLeaderRequest, VoteRequest,
@@ -90,6 +90,7 @@ impl<S: StateMachine> ConsensusService<S> {
 #[tonic::async_trait]
 impl<S: StateMachine> consensus_server::Consensus for ConsensusService<S> {
     type AppendStream = BoxStream<'static, Result<wire::AppendReply, Status>>;
+    type ReadIndexesStream = BoxStream<'static, Result<wire::ReadIndexReply, Status>>;
 
     async fn greet(
         &self,
@@ -231,7 +232,25 @@ impl<S: StateMachine> consensus_server::Consensus for ConsensusService<S> {
         &self,
         request: Request<wire::ReadIndexRequest>,
     ) -> Result<Response<wire::ReadIndexReply>, Status> {
-        let consensus = self.shard(&request.into_inner().route)?;
+        self.clone().index_for(request.into_inner()).await.map(Response::new)
+    }
+
+    async fn read_indexes(
+        &self,
+        request: Request<Streaming<wire::ReadIndexRequest>>,
+    ) -> Result<Response<Self::ReadIndexesStream>, Status> {
+        let service = self.clone();
+        let replies = request.into_inner().and_then(move |it| service.clone().index_for(it));
+        Ok(Response::new(replies.boxed()))
+    }
+}
+
+impl<S: StateMachine> ConsensusService<S> {
+    async fn index_for(
+        self,
+        request: wire::ReadIndexRequest,
+    ) -> Result<wire::ReadIndexReply, Status> {
+        let consensus = self.shard(&request.route)?;
         let outcome = match consensus.barrier().ask_as_remote().await {
             Ok(RemoteAnswer::Index(index)) => read_index_reply::Outcome::Index(index),
             Ok(RemoteAnswer::NotLeader(leader)) => {
@@ -239,11 +258,9 @@ impl<S: StateMachine> consensus_server::Consensus for ConsensusService<S> {
             }
             Err(error) => read_index_reply::Outcome::Unavailable(error.to_string()),
         };
-        Ok(Response::new(wire::ReadIndexReply { outcome: Some(outcome) }))
+        Ok(wire::ReadIndexReply { outcome: Some(outcome) })
     }
-}
 
-impl<S: StateMachine> ConsensusService<S> {
     /// Feeds a stream of appends to its shard. A message for somebody else ends the stream.
     fn append_stream(
         &self,
@@ -283,7 +300,8 @@ fn accepted<S: StateMachine>(
     let messages = messages.then(move |message| {
         let log = Arc::clone(&log);
         async move {
-            if let Some(room) = log.has_room(UNWRITTEN_BYTES_MAX) {
+            let has_entries = message.as_ref().is_ok_and(|message| !message.entries.is_empty());
+            if has_entries && let Some(room) = log.has_room(UNWRITTEN_BYTES_MAX) {
                 // Of a log that has failed, consensus hears itself.
                 let _ = room.await;
             }
