@@ -362,11 +362,12 @@ fn read_ahead(txn: &Txn<'_>, entry: &Entry) {
 }
 
 /// Has the processor fetch the rows that the next items are likely to change.
-fn prefetch(txn: &mut Txn<'_>, items: &[Item]) {
+fn prefetch(txn: &Txn<'_>, items: &[Item]) {
     let [first, _, ..] = items else { return };
-    txn.select(first.db);
+    let mut view = txn.view();
+    view.select(first.db);
     let requests = items.iter().take(PREFETCHED_MAX).flat_map(|item| &item.requests);
-    txn.view().prefetch(requests.filter_map(|request| commands::likely_key(&request.args)));
+    view.prefetch(requests.filter_map(|request| commands::likely_key(&request.args)));
 }
 
 /// Replies one after the other, as nodes exchange and keep them.

@@ -84,7 +84,6 @@ impl Published {
 #[derive(Default)]
 pub(crate) struct Counters {
     pub rocks_reads: AtomicU64,
-    pub drains: AtomicU64,
     pub drained_rows: AtomicU64,
     pub expired: AtomicU64,
     pub commits: AtomicU64,

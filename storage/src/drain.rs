@@ -170,7 +170,6 @@ impl Core {
     fn drain_locked(&self, spare: &mut MutexGuard<'_, Dirty>) -> Result<()> {
         let Some(frozen) = self.freeze(spare) else { return Ok(()) };
         self.with_room(|| self.rocks.write(self.batch(&frozen)))?;
-        Counters::add(&self.counters.drains, 1);
         Counters::add(&self.counters.drained_rows, frozen.dirty.rows as u64);
         self.settle_all(&frozen);
         if self.dead_keys.load(Ordering::Relaxed) > 0 {
