@@ -399,25 +399,24 @@ fn family(
 ) -> rocksdb::Options {
     let mut family = rocksdb::Options::default();
     family.set_disable_auto_compactions(!options.background);
-    // Pages are read one at a time, and written again and again as their edits come down: to unpack and pack
-    // them must be cheap.
     let has_pages = name == Column::Pages.name();
-    family
-        .set_block_based_table_factory(&blocks(shared, if has_pages { 4 << 10 } else { 8 << 10 }));
+    // To find one row a whole block is unpacked, so that must be cheap where rows are read one at a time.
+    let is_read_by_row = name == Column::Meta.name() || has_pages;
+    let block_bytes = if is_read_by_row { 4 << 10 } else { 8 << 10 };
+    family.set_block_based_table_factory(&blocks(shared, block_bytes));
     family.set_write_buffer_size(options.memtable_bytes);
     family.set_max_write_buffer_number(4);
-    if name == Column::Meta.name() || has_pages {
+    if is_read_by_row {
         family.set_memtable_prefix_bloom_ratio(0.02);
         family.set_memtable_whole_key_filtering(true);
-    }
-    if has_pages {
-        family.set_compression_type(DBCompressionType::None);
         family.set_bottommost_compression_type(DBCompressionType::Lz4);
     } else {
-        family.set_compression_type(DBCompressionType::Lz4);
         family.set_bottommost_compression_type(DBCompressionType::Zstd);
         family.set_bottommost_compression_options(-14, 1, 0, 0, true);
     }
+    // Pages are written again and again as their edits come down.
+    let upper = if has_pages { DBCompressionType::None } else { DBCompressionType::Lz4 };
+    family.set_compression_type(upper);
     family.set_level_compaction_dynamic_level_bytes(true);
     family.set_target_file_size_base(32 << 20);
     // Every few flushes rewrite the first level, so it is small where they are.
