@@ -3,6 +3,8 @@
 //! Every tracked read comes here, and pays for each place in memory that it touches. So most touch one entry and
 //! nothing behind it: a key is known by a hash of 128 bits under a random secret, and a reader is a bit.
 
+use std::hint::black_box;
+
 use bytes::Bytes;
 use hashbrown::HashTable;
 use xxhash_rust::xxh3::xxh3_128_with_secret;
@@ -75,6 +77,10 @@ impl Readers {
         let mut hashes = [0; HASHED_AT_ONCE];
         for some in keys.chunks(HASHED_AT_ONCE) {
             some.iter().zip(&mut hashes).for_each(|(key, hash)| *hash = self.hash(key));
+            // No branch depends on what these loads bring, so they overlap.
+            let firsts =
+                hashes[..some.len()].iter().map(|hash| self.by_key.iter_hash(*hash as u64));
+            black_box(firsts.filter_map(|mut it| it.next()).fold(0, |sum, it| sum ^ it.hash));
             some.iter().zip(&hashes).for_each(|(key, hash)| self.add_hashed(*hash, key, id));
         }
     }
