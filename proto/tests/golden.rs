@@ -189,8 +189,17 @@ fn probes() {
     check("node.ProbeRequest", node::ProbeRequest { route: Some(route()), rpc: "a:1".into() });
     let info = Some(node::NodeInfo { rpc: "b:1".into(), ..Default::default() });
     let (members, matched) = (vec![node::Member { id: 3, info: info.clone() }], vec![7, 9]);
-    let reply = node::ProbeReply { start: 300, info, clock_ms: 1 << 40, room: 1, members, matched };
+    let reply = node::ProbeReply {
+        start: 300,
+        info,
+        clock_ms: 1 << 40,
+        room: 1,
+        members,
+        matched,
+        priority: None,
+    };
     check("node.ProbeReply", reply);
+    check("node.ProbeReply-priority", node::ProbeReply { priority: Some(0), ..Default::default() });
 }
 
 #[test]

@@ -119,7 +119,7 @@ pub(crate) struct Inner<S: StateMachine> {
     wanted: AtomicU64,
     pub growth: Arc<Growth>,
     worker: Mutex<Option<oneshot::Receiver<()>>>,
-    opened: Instant,
+    pub opened: Instant,
     /// Milliseconds after `opened` of the last message from a leader, plus one.
     heard_ms: AtomicU64,
     on_stage: OnStage,

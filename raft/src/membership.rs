@@ -11,6 +11,7 @@
 //! * An id is the index of an entry, so no id is ever given twice.
 //! * A change that was proposed is driven to its end even if its caller is gone.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::future::Future;
 use std::sync::Arc;
@@ -27,6 +28,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::consensus::{Consensus, Inner};
 use crate::machine::StateMachine;
 use crate::options::{FOUNDER_MAX, VOTERS_MAX};
+use crate::probe::rank;
 use crate::types::{LogId, Node, NodeId, StoredMembership, Types, Vote};
 
 mod among;
@@ -98,8 +100,12 @@ impl<S: StateMachine> Consensus<S> {
         .await
     }
 
-    /// Hands leadership to `to`, or to whoever has most of the log. Returns the new leader.
+    /// Hands leadership to `to`, or to whoever comes first by priority and has most of the log.
+    /// Returns the new leader.
     pub async fn transfer_leader(&self, to: Option<NodeId>) -> Result<NodeId> {
+        if let Some(to) = to.filter(|to| self.priority_of(*to) == 0) {
+            return Err(MembershipError::Refused(format!("node {to} has priority 0")));
+        }
         self.exclusively(move |inner| async move { inner.transfer(to).await }).await
     }
 
@@ -363,7 +369,10 @@ impl<S: StateMachine> Inner<S> {
     fn best_successor(&self, metrics: &Metrics<S>, answering: &BTreeSet<NodeId>) -> Result<NodeId> {
         let mut others = voters(metrics);
         others.remove(&self.node());
-        let best = others.intersection(answering).max_by_key(|id| matched(metrics, **id));
+        let best = others.intersection(answering).max_by_key(|id| {
+            let rank = rank(self.sender().probes.priority_of(**id));
+            (self.check_caught_up(metrics, **id).is_ok(), Reverse(rank), matched(metrics, **id))
+        });
         best.copied().ok_or_else(|| match others.first() {
             Some(silent) => MembershipError::Silent(*silent),
             None => MembershipError::LastVoter(self.node()),

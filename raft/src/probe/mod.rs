@@ -1,5 +1,6 @@
 //! What members tell each other outside of the log, because it must be known without a leader: where they are
-//! (`addresses`), what time it is (`clocks`), and how full their disks are (`room`).
+//! (`addresses`), what time it is (`clocks`), how full their disks are (`room`), and who is to lead next
+//! (`priority`).
 //!
 //! Each asks the others twice a second. Nothing of it is kept over a restart.
 //!
@@ -9,9 +10,11 @@
 
 mod addresses;
 mod clocks;
+mod priority;
 mod room;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -30,6 +33,7 @@ use addresses::Addresses;
 use clocks::Clocks;
 
 pub use clocks::Clock;
+pub(crate) use priority::rank;
 pub use room::Room;
 
 /// Between two rounds.
@@ -42,6 +46,7 @@ pub(crate) struct Probes {
     pub addresses: Addresses,
     clocks: Clocks,
     disk: Mutex<room::Disk>,
+    priority: AtomicU32,
     samples: Mutex<BTreeMap<NodeId, Sample>>,
 }
 
@@ -52,6 +57,7 @@ struct Sample {
     answered: Instant,
     clock_ms: u64,
     room: Room,
+    priority: u32,
 }
 
 impl Probes {
@@ -60,6 +66,7 @@ impl Probes {
             addresses: Addresses::new(own),
             clocks: Clocks::new(clock),
             disk: Mutex::default(),
+            priority: priority::DEFAULT.into(),
             samples: Mutex::default(),
         }
     }
@@ -103,7 +110,8 @@ pub(crate) async fn probe(
     if reply.start != speakers.last(id) {
         return Err(Status::unavailable("another process has greeted meanwhile"));
     }
-    probes.note(id, Sample { asked, answered, clock_ms: reply.clock_ms, room });
+    let priority = reply.priority.unwrap_or(priority::DEFAULT);
+    probes.note(id, Sample { asked, answered, clock_ms: reply.clock_ms, room, priority });
     probes.addresses.learn(sender.node, id, address, &reply);
     Ok(reply)
 }
@@ -173,6 +181,7 @@ impl<S: StateMachine> Consensus<S> {
                 .map(|(id, node)| wire::Member { id, info: Some(node.into()) })
                 .collect(),
             matched: self.status().matched_by_others(),
+            priority: Some(self.priority_of(self.node())),
         })
     }
 

@@ -1,0 +1,67 @@
+//! Who is to lead next: of the voters that are there, one with the lowest priority, but none with 0.
+//!
+//! The others let it stand for election first. They cannot hold back for ever: one of them may alone have the end of the
+//! log, and then nobody else can be elected. Nobody is deposed for another's priority.
+
+use std::sync::atomic::Ordering;
+
+use super::{Probes, Room};
+use crate::consensus::Consensus;
+use crate::machine::StateMachine;
+use crate::types::NodeId;
+
+/// That of a member which has told none.
+pub(super) const DEFAULT: u32 = 100;
+
+/// For so many leases without a leader a voter leaves the election to one that comes before it, which stands after two.
+const LEASES_OF_LATER: u32 = 3;
+/// The same for a voter with priority 0, which comes after those.
+const LEASES_OF_LAST: u32 = 5;
+
+/// Orders priorities: the lowest comes first, and 0 last.
+pub(crate) fn rank(priority: u32) -> u32 {
+    priority.wrapping_sub(1)
+}
+
+impl Probes {
+    /// What another member has told last.
+    pub fn priority_of(&self, id: NodeId) -> u32 {
+        self.samples.lock().get(&id).map_or(DEFAULT, |sample| sample.priority)
+    }
+}
+
+/// Priorities.
+impl<S: StateMachine> Consensus<S> {
+    /// Gives this node a priority, and decides by it whether it may stand for election now. To be repeated several
+    /// times in a lease.
+    pub fn stand_by(&self, priority: u32) {
+        self.probes().priority.store(priority, Ordering::Relaxed);
+        let comes_before = |id| rank(self.priority_of(id)) < rank(priority);
+        let leases = match self.successor() {
+            _ if priority == 0 && self.status().voters.len() > 1 => LEASES_OF_LAST,
+            Some(successor) if comes_before(successor) => LEASES_OF_LATER,
+            _ => 0,
+        };
+        let silence = self.leader_silence().unwrap_or_else(|| self.inner().opened.elapsed());
+        self.raft().runtime_config().elect(silence >= leases * self.options().lease());
+    }
+
+    /// The priority of a member, as far as it is known here.
+    pub fn priority_of(&self, id: NodeId) -> u32 {
+        let probes = self.probes();
+        if id == self.node() {
+            probes.priority.load(Ordering::Relaxed)
+        } else {
+            probes.priority_of(id)
+        }
+    }
+
+    /// The voter that should lead instead of the leader: it is there, has room, and comes first by its priority.
+    pub fn successor(&self) -> Option<NodeId> {
+        let leader = self.inner().status.borrow().leader;
+        let roomy = self.voters_with(|room| room == Room::Enough).into_iter();
+        let willing = roomy.filter(|id| Some(*id) != leader && self.priority_of(*id) != 0);
+        // Who has just died is still counted as present, but has answered longer ago.
+        willing.min_by_key(|id| (self.priority_of(*id), self.silence_of(*id)))
+    }
+}
