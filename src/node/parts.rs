@@ -294,6 +294,9 @@ impl Parts {
         let address = crate::config::address::join_host_port(host, port);
         let joined = self.join_without_data(&old, address).await;
         let identity = joined.inspect_err(|_| old.router.reopen())?;
+        if is_replica(&old) {
+            leave(&old).await;
+        }
         self.close(&old).await;
         let begun = self.data.prepare().and_then(|_| self.data.begin(identity));
         self.replace(server, begun.map_err(|e| e.to_string())).await;
@@ -301,7 +304,7 @@ impl Parts {
         Ok(())
     }
 
-    /// Joins the cluster behind an address, unless there are data here, which would be lost. From the
+    /// Joins the cluster behind an address, unless there are data here that would be lost. From the
     /// look at them on nothing is written: what is acknowledged meanwhile would be lost as well.
     async fn join_without_data(
         &self,
@@ -324,9 +327,7 @@ impl Parts {
             if old.consensus.status().voters.contains(&me) {
                 return Err(refused("this node is a voter; demote it first, it holds up a quorum"));
             }
-            // Best effort: a leader that cannot be reached keeps a silent learner in its list.
-            let remove = crate::admin::Action::Remove { id: me, force: true };
-            let _ = super::service::ask_leader(&old, &remove).await;
+            leave(&old).await;
         }
         self.close(&old).await;
         self.replace(server, self.life_of_own(&old).await).await;
@@ -393,7 +394,22 @@ fn refused(text: &str) -> ReplyError {
     ReplyError::Raw(format!("ERR {text}"))
 }
 
+/// Best effort: a leader that cannot be reached keeps a silent learner in its list.
+async fn leave(replica: &Replica) {
+    let remove = crate::admin::Action::Remove { id: replica.identity.node, force: true };
+    let _ = super::service::ask_leader(replica, &remove).await;
+}
+
+/// Whether it is a learner for good: no quorum counts on it, and its data are a copy.
+fn is_replica(replica: &Replica) -> bool {
+    let status = replica.consensus.status();
+    replica.identity.replica && !status.voters.contains(&status.node)
+}
+
 fn refuse_to_follow(replica: &Replica) -> Result<(), ReplyError> {
+    if is_replica(replica) {
+        return Ok(());
+    }
     let status = replica.consensus.status();
     if status.members.len() > 1 {
         return Err(refused("this node is a member of a cluster; remove it there first"));
