@@ -7,6 +7,8 @@ mod addresses;
 mod blocking;
 #[path = "cluster/clocks.rs"]
 mod clocks;
+#[path = "cluster/doors.rs"]
+mod doors;
 #[path = "cluster/exporter.rs"]
 mod exporter;
 #[path = "cluster/failover.rs"]
@@ -17,6 +19,8 @@ mod heavy;
 mod identity;
 #[path = "cluster/join.rs"]
 mod join;
+#[path = "cluster/leaders.rs"]
+mod leaders;
 #[path = "cluster/load.rs"]
 mod load;
 #[path = "cluster/logs.rs"]

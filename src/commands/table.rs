@@ -33,7 +33,7 @@ static FAMILIES: [&[&[Command]]; 19] = [
     &[connection::TABLE],
     &[introspection::TABLE],
     &server::TABLES,
-    &[cluster::TABLE],
+    &[cluster::TABLE, cluster::sentinel::TABLE],
     &pika::TABLES,
 ];
 

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use resp::Reply;
 
 use super::acl::AclVerb;
+pub use super::cluster::sentinel::{Question, SentinelVerb};
 pub use super::connection::tracking::{TrackingOptions, TrackingVerb};
 
 /// A request that concerns the connection it came from.
@@ -263,6 +264,8 @@ pub enum AdminVerb {
     Failover(Failover),
     /// What clients of Redis Cluster ask.
     Cluster(ClusterVerb),
+    /// What clients of Sentinel ask.
+    Sentinel(SentinelVerb),
     /// Tell the subscribers of a channel.
     Publish {
         /// Whether it is SPUBLISH, whose channels belong to slots.
@@ -378,6 +381,8 @@ pub enum ClusterVerb {
     Slots,
     /// Shards and who serves them.
     Shards,
+    /// Let this node lead.
+    Failover,
     /// Links between nodes.
     Links,
     /// The replicas of a node.

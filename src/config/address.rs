@@ -36,6 +36,11 @@ impl Config {
         self.bindings(self.server.port)
     }
 
+    /// Where the node is a Sentinel and nothing else.
+    pub fn sentinel_bindings(&self) -> Option<Vec<Binding>> {
+        (self.server.sentinel_port != 0).then(|| self.bindings(self.server.sentinel_port))
+    }
+
     /// Where other nodes are served.
     pub fn rpc_bindings(&self) -> Vec<Binding> {
         self.bindings(self.rpc_port())

@@ -11,7 +11,7 @@ pub fn check(config: &Config) -> Vec<Problem> {
 }
 
 const CHECKS: &[fn(&Config) -> Option<Problem>] =
-    &[binds, ports, advertise, join, replica, elections, batches, memory, http_token];
+    &[binds, ports, sentinel, advertise, join, replica, elections, batches, memory, http_token];
 
 fn problem(wrong: bool, message: impl Into<String>, help: impl Into<String>) -> Option<Problem> {
     wrong.then(|| Problem::new(message, help))
@@ -42,6 +42,17 @@ fn ports(config: &Config) -> Option<Problem> {
     let message = "Redis clients, HTTP and other nodes need a port each";
     let twice = resp == rpc || resp == http || rpc == http;
     problem(twice, message, format!("they are {resp} (server), {http} (admin), {rpc} (raft)"))
+}
+
+fn sentinel(config: &Config) -> Option<Problem> {
+    let (name, port) = (&config.server.sentinel_name, config.server.sentinel_port);
+    if name.is_empty() || name.contains(|c: char| c.is_whitespace() || c.is_control()) {
+        return problem(true, "server.sentinel_name must be one word", "as in mymaster");
+    }
+    let http = config.http_address().map(|address| address.port());
+    let is_taken = [Some(config.server.port), Some(config.rpc_port()), http].contains(&Some(port));
+    let message = format!("server.sentinel_port {port} is another port of this node");
+    problem(port != 0 && is_taken, message, "with 0, Sentinel's clients ask at server.port")
 }
 
 fn advertise(config: &Config) -> Option<Problem> {

@@ -10,7 +10,6 @@ pub const CONSTANTS: &[(&str, &str)] = &[
     // The log is on disk before a write is answered, whatever is asked for.
     ("appendfsync", "always"),
     ("appendonly", "yes"),
-    ("cluster-enabled", "no"),
     ("daemonize", "no"),
     ("hz", "10"),
     ("io-threads-do-reads", "yes"),
@@ -33,7 +32,12 @@ pub const CONSTANTS: &[(&str, &str)] = &[
 ];
 
 /// Older names of settings, each with the newer one.
-pub const ALIASES: &[(&str, &str)] = &[("lua-time-limit", "busy-reply-threshold")];
+pub const ALIASES: &[(&str, &str)] = &[
+    ("lua-time-limit", "busy-reply-threshold"),
+    ("min-slaves-max-lag", "min-replicas-max-lag"),
+    ("min-slaves-to-write", "min-replicas-to-write"),
+    ("slave-priority", "replica-priority"),
+];
 
 /// The value of a constant, by its name in any case.
 pub fn constant(name: &str) -> Option<&'static (&'static str, &'static str)> {
@@ -90,7 +94,6 @@ const FAMILIES: &[&str] = &[
     "hash-max-",
     "list-compress-",
     "list-max-",
-    "min-slaves-",
     "repl-",
     "replica-",
     "set-max-",

@@ -7,8 +7,8 @@ use super::EventClasses;
 use super::portion::Portion;
 use super::save_points::SavePoints;
 use super::value::{
-    Bytes, Channels, EvictionPolicy, Level, Listen, LogFormat, Millis, OutputLimits, Seconds,
-    Value, Words,
+    Bytes, Channels, EvictionPolicy, Level, Listen, LogFormat, Millis, OutputLimits, Routing,
+    Seconds, Value, Words,
 };
 use std::fmt;
 
@@ -203,6 +203,15 @@ settings! {
         bind: Words = "127.0.0.1 -::1" .redis("bind").flag("bind", "ADDRESS...");
         /// Port for Redis clients. Other nodes are served 10000 above, HTTP 15000 above, by default.
         port: u16 = "6379" .redis("port").flag("port", "PORT").within(1, 65535);
+        /// What a node that does not lead does with a request for keys. `forward`: it serves it, so
+        /// any client may use any node. `redirect`: it answers `-MOVED` as a node of Redis Cluster
+        /// does, which only clients of clusters understand. The same on all nodes, please.
+        routing: Routing = "forward" .redis("cluster-enabled");
+        /// The name under which clients of Sentinel ask for the master. The same on all nodes, please.
+        sentinel_name: String = "mymaster";
+        /// A port that is a Sentinel and serves no data, usually 26379; 0 is none. Sentinel's
+        /// questions are answered at `port` in any case.
+        sentinel_port: u16 = "0";
         /// Connections the kernel may hold before they are accepted.
         backlog: u32 = "511" .redis("tcp-backlog").within(1, 65535);
         /// Connections at a time; more are told so and closed. Lowered at the start if the hard
@@ -259,6 +268,9 @@ settings! {
         peer_user: String = "" .redis("masteruser").secret().live();
         /// Join as a replica: a learner for good, which never votes.
         replica: bool = "false" .flag("replica", "BOOL");
+        /// Of the voters that could follow a leader, one with the lowest number does. One with 0
+        /// leads only while no other can, as when it alone has the end of the log.
+        priority: u32 = "100" .redis("replica-priority").within(0, 2_147_483_647).live();
     }
     /// HTTP: health, metrics, membership.
     admin: Admin {

@@ -284,6 +284,13 @@ choices! {
         /// All, unless its rules say otherwise.
         All = "allchannels";
     }
+    /// What a node that does not lead does with a request for keys.
+    Routing {
+        /// It serves it, with the help of the leader.
+        Forward = "forward" | "no", redis "no";
+        /// It sends the client to the leader.
+        Redirect = "redirect" | "yes", redis "yes";
+    }
     /// Which keys are evicted first. `volatile` ones are those with a deadline; then no others are.
     EvictionPolicy {
         /// None.

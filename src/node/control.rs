@@ -1,12 +1,15 @@
-//! What may be asked of a running node as a whole: follow another, leave, stop.
+//! What may be asked of a running node as a whole: follow another, leave, move leadership, stop.
 
 use std::io;
 use std::sync::Arc;
 
+use resp::ReplyError;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 
 use super::parts::Parts;
+use super::service::ask_leader;
+use crate::admin::Action;
 use crate::server::{Request, Server};
 
 fn say(reason: &str) {
@@ -49,6 +52,15 @@ pub(super) async fn run(
             }
             Some(Request::Detach(answer)) => {
                 let _ = answer.send(parts.detach(server).await);
+            }
+            Some(Request::Transfer(to, answer)) => {
+                let replica = server.replica.load_full();
+                // It changes nothing here, so no other request waits for it.
+                tokio::spawn(async move {
+                    let done = ask_leader(&replica, &Action::Transfer { to }).await.map(drop);
+                    let _ = answer
+                        .send(done.map_err(|it| ReplyError::Raw(format!("ERR {}", it.message))));
+                });
             }
         }
     }

@@ -138,7 +138,7 @@ async fn hand_over(server: Arc<Server>) {
         if !is_enough(consensus.room())
             && consensus.status().is_leader()
             && consensus.has_majority_with(is_enough)
-            && let Some(&roomy) = consensus.voters_with(is_enough).first()
+            && let Some(roomy) = consensus.successor()
             && let Err(error) = consensus.transfer_leader(Some(roomy)).await
         {
             tracing::warn!(%error, "this node leads on, although its disk is full");

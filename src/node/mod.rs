@@ -15,6 +15,7 @@ mod join;
 mod level;
 mod objection;
 mod parts;
+mod priority;
 mod reclaim;
 mod removal;
 mod row_price;
@@ -118,6 +119,8 @@ async fn serve(live: Live, original_is_gone: bool) -> Result<(), Failure> {
     tokio::spawn(server::save_at_points(Arc::clone(&server)));
     tokio::spawn(join::find_members(Arc::clone(&server)));
     tokio::spawn(events::run(Arc::clone(&server)));
+    tokio::spawn(server::announce_changes(Arc::clone(&server)));
+    tokio::spawn(priority::run(Arc::clone(&server)));
     tokio::spawn(level::run(Arc::clone(&server)));
     tokio::spawn(status::observe(Arc::clone(&server)));
     tokio::spawn(status::warn(Arc::clone(&server)));
@@ -201,7 +204,7 @@ pub(crate) struct Addresses {
 
 impl Sockets {
     fn bind(config: &crate::config::Config) -> Result<Self, Failure> {
-        let resp = bind_all(&config.resp_bindings(), config.server.backlog)?;
+        let mut resp = bind_all(&config.resp_bindings(), config.server.backlog)?;
         let rpc = bind_all(&config.rpc_bindings(), config.server.backlog)?;
         let http = match config.http_address() {
             Some(address) => Some(bind_one(address, 128)?),
@@ -212,6 +215,9 @@ impl Sockets {
             rpc: addresses_of(&rpc),
             http: http.as_ref().and_then(|l| l.local_addr().ok()),
         };
+        if let Some(bindings) = config.sentinel_bindings() {
+            resp.extend(bind_all(&bindings, config.server.backlog)?);
+        }
         Ok(Self { resp, rpc, http, addresses })
     }
 }

@@ -1,5 +1,6 @@
-//! What connections may ask of the node as a whole: follow another, leave, stop.
+//! What connections may ask of the node as a whole: follow another, leave, move leadership, stop.
 
+use raft::NodeId;
 use resp::ReplyError;
 use tokio::sync::{mpsc, oneshot};
 
@@ -17,6 +18,8 @@ pub enum Request {
     ReplicaOf(String, u16, Answer),
     /// Leave the cluster and keep the data.
     Detach(Answer),
+    /// Have the leader, wherever that is, hand over to this member.
+    Transfer(NodeId, Answer),
     /// Stop in good order.
     Shutdown,
 }
@@ -28,7 +31,7 @@ impl Control {
         (Self { requests }, receiver)
     }
 
-    /// Makes this node, which must be empty, a learner of another cluster.
+    /// Makes this node, which must be empty or a replica, a learner of another cluster.
     ///
     /// # Errors
     /// Why it stays what it is.
@@ -42,6 +45,14 @@ impl Control {
     /// Why it stays what it is.
     pub async fn detach(&self) -> Result<(), ReplyError> {
         self.ask(Request::Detach).await
+    }
+
+    /// Makes a member the leader.
+    ///
+    /// # Errors
+    /// Why it is not known to lead.
+    pub async fn transfer(&self, to: NodeId) -> Result<(), ReplyError> {
+        self.ask(|answer| Request::Transfer(to, answer)).await
     }
 
     /// Stops the node in good order.

@@ -55,12 +55,16 @@ use crate::clock::now;
 use crate::commands::acl::{Context, Credentials, DEFAULT_USER, Denial, User, Users};
 use crate::commands::{Command, scripting};
 use crate::config::Live;
-use crate::session::Gatekeeper;
+use crate::config::value::Routing;
+use crate::session::{Door, Gatekeeper};
 use crate::telemetry::Metrics;
 use crate::threads::Threads;
 
 pub use access::watch_users;
-pub use admin::{Blocked, FirstUsers, MemoryMarks, RunningScripts, Saves, SlowLog, save_at_points};
+pub use admin::{
+    Blocked, FirstUsers, MemoryMarks, RunningScripts, Saves, SlowLog, announce_changes,
+    save_at_points,
+};
 pub use barred::Barred;
 pub use budget::Budget;
 pub use control::{Control, Request};
@@ -224,6 +228,29 @@ impl Gatekeeper for Server {
     fn role(&self) -> &'static str {
         let leads = self.replica.load().consensus.watch().borrow().is_leader();
         if leads { "master" } else { "slave" }
+    }
+
+    fn door(&self, client: &Client) -> Door {
+        let server = &self.config.now().server;
+        match server.routing {
+            _ if server.sentinel_port != 0
+                && server.sentinel_port == client.local_address().port() =>
+            {
+                Door::Sentinel
+            }
+            Routing::Forward => Door::Standalone,
+            Routing::Redirect => Door::Cluster,
+        }
+    }
+
+    fn leader_elsewhere(&self) -> Option<String> {
+        let replica = self.replica.load();
+        // A node that serves nobody does not hear who leads.
+        replica.serves().ok()?;
+        let status = replica.consensus.watch();
+        let status = status.borrow();
+        let leader = status.leader_node().filter(|_| status.leader != Some(status.node))?;
+        Some(leader.resp.replace(['[', ']'], ""))
     }
 
     fn level(&self) -> u32 {

@@ -2,8 +2,10 @@
 //!
 //! [`Session::plan`] decides without I/O; the connection carries the plan out. The gates a request
 //! passes stand here in order: well-formed, authenticated, permitted to its user, allowed to a
-//! subscriber, not inside MULTI, not refused for a script or a full disk, known to every member of the cluster.
+//! subscriber, not inside MULTI, served at its door, not refused for a script or a full disk, known to every member of
+//! the cluster.
 
+mod door;
 mod transaction;
 mod user;
 mod verbs;
@@ -21,6 +23,7 @@ use crate::commands::acl::{Caller, Context, Credentials, Denial, User, Users};
 use crate::commands::verbs::{AdminVerb, Subscription};
 use crate::commands::{Args, Command, Handler, Wait, restrictions};
 
+pub use door::Door;
 use transaction::Transaction;
 pub use transaction::{Exec, LocalStep};
 
@@ -90,6 +93,10 @@ pub trait Gatekeeper {
     fn lacks_room(&self) -> bool;
     /// The node's role in Redis's words, for HELLO.
     fn role(&self) -> &'static str;
+    /// By which door a client has come.
+    fn door(&self, client: &Client) -> Door;
+    /// Where clients reach the leader, if that is known to be another node: `host:port`, without brackets.
+    fn leader_elsewhere(&self) -> Option<String>;
     /// The feature level that the log has reached here.
     fn level(&self) -> u32;
     /// See [`crate::commands::scripting::is_query`].
@@ -99,6 +106,9 @@ pub trait Gatekeeper {
 /// The state of one connection.
 pub struct Session {
     client: Arc<Client>,
+    door: Door,
+    /// READONLY: reads are not redirected.
+    reads_at_replicas: bool,
     protocol: Protocol,
     db: u32,
     /// That of the client's login, at hand without a lock.
@@ -142,6 +152,8 @@ impl Session {
     /// A fresh session, of the default user.
     pub fn new(client: Arc<Client>, gate: &dyn Gatekeeper) -> Self {
         let mut session = Self {
+            door: gate.door(&client),
+            reads_at_replicas: false,
             client,
             protocol: Protocol::Resp2,
             db: 0,
@@ -237,6 +249,9 @@ impl Session {
         if queued && command.is_refused_in_multi() {
             return Err(ReplyError::NotInMulti);
         }
+        if self.door != Door::Standalone {
+            self.pass_door(command, request, gate)?;
+        }
         if let Some(busy) = gate.busy()
             && !command.is_allowed_when_busy()
         {
@@ -256,13 +271,17 @@ impl Session {
     /// A refused request ends the transaction it was meant for: at its EXEC, or at once if it was
     /// the EXEC.
     fn reject(&mut self, command: &Command, error: ReplyError) -> Plan {
-        if command.name != "exec"
-            || !matches!(error, ReplyError::Arity(_) | ReplyError::NoPerm(_) | ReplyError::Busy(_))
-        {
+        let aborts =
+            matches!(error, ReplyError::Arity(_) | ReplyError::NoPerm(_) | ReplyError::Busy(_));
+        let redirects = matches!(error, ReplyError::Moved { .. } | ReplyError::CrossSlot);
+        if command.name != "exec" || !(aborts || redirects) {
             return self.refuse(error);
         }
         self.transaction = None;
         self.watches.clear();
+        if redirects {
+            return Plan::Reply(Reply::Error(error));
+        }
         let text = error.to_string();
         let because = text.strip_prefix("ERR ").unwrap_or(&text).to_owned();
         Plan::Reply(Reply::Error(ReplyError::ExecAbortBecause(because)))

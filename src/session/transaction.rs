@@ -9,7 +9,7 @@ use proto::log::v1::{Item, Request as LogRequest};
 use resp::{Reply, ReplyError, Request};
 
 use super::{Plan, Session, bytes_of};
-use crate::commands::{Command, Handler, selects};
+use crate::commands::{Command, Handler, KeyFlags, selects};
 
 /// Requests queued since MULTI.
 #[derive(Debug, Default)]
@@ -69,6 +69,11 @@ impl Transaction {
         self.bytes = bytes;
         self.queue.push((command, request));
         Ok(())
+    }
+
+    /// The keys of all queued requests.
+    pub fn keys(&self) -> impl Iterator<Item = (&Bytes, KeyFlags)> {
+        self.queue.iter().flat_map(|(command, request)| command.keys_of(request))
     }
 
     /// What the queued requests take in memory.

@@ -38,7 +38,10 @@ impl Session {
             Verb::ClientSetInfo { fact, value } => self.client.set_info(fact, &value)?,
             Verb::ClientNoEvict(_) => {}
             Verb::ClientNoTouch(no_touch) => self.client.set_no_touch(no_touch),
-            Verb::ReadOnly | Verb::ReadWrite | Verb::Asking => {}
+            Verb::ReadOnly => self.reads_at_replicas = true,
+            Verb::ReadWrite => self.reads_at_replicas = false,
+            // No slot is ever on its way to another shard.
+            Verb::Asking => {}
         }
         Ok(Plan::Reply(Reply::OK))
     }
@@ -68,6 +71,7 @@ impl Session {
         self.transaction = None;
         self.watches.clear();
         self.db = 0;
+        self.reads_at_replicas = false;
         let spoken = std::mem::replace(&mut self.protocol, Protocol::Resp2);
         self.send_replies();
         self.log_out(gate);
@@ -109,7 +113,7 @@ impl Session {
             ("version", Reply::bulk(REDIS_VERSION)),
             ("proto", Reply::Integer(version)),
             ("id", Reply::Integer(self.client.id() as i64)),
-            ("mode", Reply::bulk("standalone")),
+            ("mode", Reply::bulk(self.door.mode())),
             ("role", Reply::bulk(role)),
             ("modules", crate::commands::Module::list()),
         ];

@@ -202,6 +202,11 @@ impl Node {
         self.try_request(args).unwrap_or_else(|error| panic!("{args:?} at {}: {error}", self.port))
     }
 
+    /// The same for the words of a line; see [`flat`].
+    pub fn say(&self, line: &str) -> String {
+        flat(&self.ask(&Vec::from_iter(line.split(' '))))
+    }
+
     /// The body of a GET over HTTP.
     pub fn get(&self, path: &str) -> serde_json::Value {
         ureq::get(url_at(self.port, path)).call().unwrap().body_mut().read_json().unwrap()
@@ -248,6 +253,18 @@ impl Drop for Node {
             eprintln!("--- node {}", self.port);
             tail.iter().rev().for_each(|line| eprintln!("{line}"));
         }
+    }
+}
+
+/// All that is in a reply of RESP2, with blanks between.
+pub fn flat(reply: &Reply) -> String {
+    match reply {
+        Reply::Array(parts) => parts.iter().map(flat).collect::<Vec<_>>().join(" "),
+        Reply::Bulk(text) => String::from_utf8_lossy(text).into_owned(),
+        Reply::Simple(text) => text.to_string(),
+        Reply::Integer(number) => number.to_string(),
+        Reply::Error(error) => error.to_string(),
+        other => format!("{other:?}"),
     }
 }
 
@@ -326,6 +343,14 @@ impl Cluster {
     /// Waits until every member is there and follows.
     pub fn await_health(&self) {
         self.wait_for("health", |c| c.status().is_some_and(|s| s["health"] == "healthy"));
+    }
+
+    /// Waits until no node takes another for down.
+    pub fn await_acquaintance(&self) {
+        let knows_all = |node: &Node| {
+            node.say("CLUSTER NODES").matches(" connected").count() == self.nodes.len()
+        };
+        self.wait_for("all to know each other", |it| it.nodes.iter().all(knows_all));
     }
 
     /// So many members, voters or not.

@@ -22,7 +22,7 @@ use talus::clients::{Client, Clients};
 use talus::commands::acl::{Context, Credentials, Denial, User, Users};
 use talus::commands::{self, FEATURE_LEVEL, Group, Handler, resolve};
 use talus::keyspace::{BatchOutcome, Home, Keyspace};
-use talus::session::{Exec, Gatekeeper, Plan, Query, Session};
+use talus::session::{Door, Exec, Gatekeeper, Plan, Query, Session};
 use tempfile::TempDir;
 
 use super::script::{Flavor, Script};
@@ -186,6 +186,14 @@ impl Gatekeeper for OpenDoor {
 
     fn role(&self) -> &'static str {
         "master"
+    }
+
+    fn door(&self, _: &Client) -> Door {
+        Door::Standalone
+    }
+
+    fn leader_elsewhere(&self) -> Option<String> {
+        None
     }
 
     fn level(&self) -> u32 {

@@ -1,9 +1,11 @@
 //! What clients of Redis Cluster ask and say.
 
+pub(super) mod sentinel;
+
 use bytes::Bytes;
 use resp::{Reply, ReplyError};
 
-use super::command::{Command, Local, Parse, exactly};
+use super::command::{Command, Local, Parse, at_least, exactly};
 use super::errors::refuse;
 use super::hints::{Category, Group};
 use super::introspection::Help;
@@ -13,17 +15,36 @@ use super::{Args, Arity, Result};
 const CHANGES: &[&str] = &["nondeterministic_output"];
 const N_NODES: &str = "O(N) where N is the number of nodes";
 const NO_RESET: &str = "ERR a member cannot forget its cluster; see `talus cluster remove`";
+const NO_MEET: &str = "ERR a node joins by itself: start it with `talus serve --join HOST:PORT` and an empty --data-dir";
+const NO_FORGET: &str = "ERR a member is removed by `talus cluster remove`";
+const NO_SLOTS: &str = "ERR the leader has all slots: `talus serve --join HOST:PORT` adds a node to a cluster, \
+                        `talus cluster transfer` moves the slots";
 /// As many as Redis Cluster has.
 const SLOTS: u16 = 16_384;
 
 static CLUSTER: &[Command] = &Command::family(
     Group::Cluster,
     [
+        refused("cluster|addslots", at_least(3), |_| Err(refuse(NO_SLOTS)), "slot:integer..."),
+        refused(
+            "cluster|addslotsrange",
+            at_least(4),
+            |_| Err(refuse(NO_SLOTS)),
+            "{start-slot:integer end-slot:integer}...",
+        ),
         ask("cluster|countkeysinslot", exactly(3), |args| {
             let slot = slot(args, "ERR Invalid slot")?;
             Ok(AdminVerb::Cluster(ClusterVerb::CountKeysInSlot(slot)))
         })
         .docs("3.0.0", "O(1)", "Returns how many keys a slot has.", "slot:integer"),
+        refused("cluster|delslots", at_least(3), |_| Err(refuse(NO_SLOTS)), "slot:integer..."),
+        ask("cluster|failover", at_least(2), failover).for_admins().no_script().docs(
+            "3.0.0",
+            "O(1)",
+            "Makes the node the leader.",
+            "[FORCE | TAKEOVER]",
+        ),
+        refused("cluster|forget", exactly(3), |_| Err(refuse(NO_FORGET)), "node-id"),
         ask("cluster|getkeysinslot", exactly(4), keys_in_slot).tips(CHANGES).docs(
             "3.0.0",
             "O(log(N)) where N is the number of keys asked for",
@@ -48,6 +69,12 @@ static CLUSTER: &[Command] = &Command::family(
         ask("cluster|links", exactly(2), |_| Ok(AdminVerb::Cluster(ClusterVerb::Links)))
             .tips(CHANGES)
             .docs("7.0.0", N_NODES, "Lists the links between nodes.", ""),
+        refused(
+            "cluster|meet",
+            at_least(4),
+            |_| Err(refuse(NO_MEET)),
+            "ip port:integer [cluster-bus-port:integer]",
+        ),
         ask("cluster|myid", exactly(2), |_| Ok(AdminVerb::Cluster(ClusterVerb::MyId))).docs(
             "3.0.0",
             "O(1)",
@@ -66,15 +93,14 @@ static CLUSTER: &[Command] = &Command::family(
             "Lists the replicas of a node.",
             "node-id",
         ),
-        ask("cluster|reset", Arity::AtLeast(2), |_| Err(refuse(NO_RESET)))
-            .for_admins()
-            .no_script()
-            .docs(
-                "3.0.0",
-                "O(1)",
-                "Is refused: a node leaves its cluster by being removed.",
-                "[HARD | SOFT]",
-            ),
+        refused("cluster|replicate", exactly(3), |_| Err(refuse(NO_MEET)), "node-id"),
+        refused("cluster|reset", at_least(2), |_| Err(refuse(NO_RESET)), "[HARD | SOFT]"),
+        refused(
+            "cluster|setslot",
+            at_least(4),
+            |_| Err(refuse(NO_SLOTS)),
+            "slot:integer state [node-id]",
+        ),
         ask("cluster|shards", exactly(2), |_| Ok(AdminVerb::Cluster(ClusterVerb::Shards)))
             .tips(CHANGES)
             .docs("7.0.0", N_NODES, "Lists the shards, their slots and their nodes.", ""),
@@ -127,6 +153,23 @@ const fn ask(
     parse: fn(&mut Args<'_>) -> Result<AdminVerb, ReplyError>,
 ) -> Command {
     Command::admin(name, arity, parse).stale()
+}
+
+/// What would change a cluster of Redis, and is done in another way here.
+const fn refused(
+    name: &'static str,
+    arity: Arity,
+    refusal: fn(&mut Args<'_>) -> Result<AdminVerb, ReplyError>,
+    syntax: &'static str,
+) -> Command {
+    let summary = "Is refused, and says which command of talus to use.";
+    ask(name, arity, refusal).for_admins().no_script().docs("3.0.0", "O(1)", summary, syntax)
+}
+
+/// CLUSTER FAILOVER [FORCE | TAKEOVER]. Neither changes anything: nobody leads without a quorum.
+fn failover(args: &mut Args<'_>) -> Result<AdminVerb, ReplyError> {
+    let _ = args.keyword("FORCE") || args.keyword("TAKEOVER");
+    Ok(AdminVerb::Cluster(ClusterVerb::Failover))
 }
 
 fn slot(args: &mut Args<'_>, otherwise: &'static str) -> Result<u16, ReplyError> {

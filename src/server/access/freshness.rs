@@ -14,7 +14,7 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError};
 
 use crate::commands::acl::AclVerb;
-use crate::commands::verbs::{AdminVerb, ClusterVerb, TrackingVerb};
+use crate::commands::verbs::{AdminVerb, ClusterVerb, Question, SentinelVerb, TrackingVerb};
 use crate::server::{Client, Server, now, reads};
 use crate::session::Plan;
 
@@ -49,7 +49,8 @@ impl Need {
             Verb::ReplicaOfNoOne if client.address().ip().to_canonical().is_loopback() => {
                 Self::LatestIfReachable
             }
-            Verb::Cluster(ClusterVerb::GetKeysInSlot { .. }) => Self::Latest,
+            Verb::Cluster(ClusterVerb::GetKeysInSlot { .. } | ClusterVerb::Failover)
+            | Verb::Sentinel(SentinelVerb::About(_, Question::Failover)) => Self::Latest,
             Verb::Acl(AclVerb::WhoAmI | AclVerb::GenPass(_))
             | Verb::Cluster(_)
             | Verb::Info { .. }
@@ -63,6 +64,7 @@ impl Need {
             | Verb::MemoryMallocStats
             | Verb::MemoryStats
             | Verb::Role
+            | Verb::Sentinel(_)
             | Verb::SlowlogLen
             | Verb::TalusMembers
             | Verb::Time

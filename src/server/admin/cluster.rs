@@ -1,11 +1,9 @@
-//! CLUSTER, for one shard that every node serves.
+//! CLUSTER, for one shard whose master is the leader.
 //!
-//! Redis refuses all of it unless it runs as a cluster. Here it is answered, although INFO and
-//! HELLO say `standalone`: those two are what clients go by that can do either, so they stay plain
-//! clients with all databases; whoever asks CLUSTER anyway is a client of clusters, and is told
-//! the truth, one shard whose master is the leader. It then finds the leader by itself and needs
-//! no forwarding. What would change a cluster of Redis is unknown here: members change by
-//! `talus cluster`.
+//! Redis refuses all of it unless it runs as a cluster. Here it is also answered by a node that
+//! forwards, although INFO and HELLO say `standalone` there: those two are what clients go by that
+//! can do either, so they stay plain clients; whoever asks CLUSTER anyway is a client of clusters,
+//! and is told the truth. Requests are redirected by the session.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -24,7 +22,11 @@ const LAST_SLOT: u16 = SLOTS - 1;
 
 /// CLUSTER.
 pub async fn cluster(server: &Server, verb: ClusterVerb) -> Reply {
-    let place = Place::of(&server.replica.load());
+    let replica = server.replica.load_full();
+    let place = match verb {
+        ClusterVerb::Slots | ClusterVerb::Shards => Place::after_election(&replica).await,
+        _ => Place::of(&replica),
+    };
     match verb {
         ClusterVerb::MyId => Reply::bulk(place.node_name(place.me)),
         ClusterVerb::MyShardId => Reply::bulk(place.shard_name()),
@@ -32,6 +34,7 @@ pub async fn cluster(server: &Server, verb: ClusterVerb) -> Reply {
         ClusterVerb::Nodes => Reply::text(nodes(&place)),
         ClusterVerb::Slots => slots(&place),
         ClusterVerb::Shards => shards(&place),
+        ClusterVerb::Failover => failover(server, &place).await.into(),
         // Nodes are not linked by Redis's bus.
         ClusterVerb::Links => Reply::EMPTY_ARRAY,
         ClusterVerb::Replicas(node) => replicas(&place, &node).into(),
@@ -40,8 +43,16 @@ pub async fn cluster(server: &Server, verb: ClusterVerb) -> Reply {
     }
 }
 
+/// This node leads when it answers.
+async fn failover(server: &Server, place: &Place) -> Result<Reply, ReplyError> {
+    if place.is_master() {
+        return Err(ReplyError::Raw("ERR You should send CLUSTER FAILOVER to a replica".into()));
+    }
+    server.control.transfer(place.me).await.map(|()| Reply::OK)
+}
+
 fn info(place: &Place) -> String {
-    let has_leader = place.leader.is_some();
+    let has_leader = place.is_served();
     let served = if has_leader { SLOTS } else { 0 };
     let facts = [
         ("cluster_state", if has_leader { "ok" } else { "fail" }.to_owned()),
@@ -68,32 +79,26 @@ fn nodes(place: &Place) -> String {
 fn node_line(place: &Place, member: &Member) -> String {
     let leads = place.leader == Some(member.id);
     let role = if leads { "master" } else { "slave" };
-    let flags = if member.id == place.me { format!("myself,{role}") } else { role.to_owned() };
+    let myself = if member.id == place.me { "myself," } else { "" };
+    let (fail, link) = if member.is_down { (",fail", "disconnected") } else { ("", "connected") };
     let master = match place.leader {
         Some(leader) if !leads => place.node_name(leader),
         _ => "-".to_owned(),
     };
     let slots = if leads { format!(" 0-{LAST_SLOT}") } else { String::new() };
     format!(
-        "{} {}:{}@{} {flags} {master} 0 0 {} connected{slots}",
+        "{} {}@{} {myself}{role}{fail} {master} 0 0 {} {link}{slots}",
         place.node_name(member.id),
-        member.host,
-        member.port,
+        member.address(),
         host_and_port(&member.rpc).1,
         place.term,
     )
 }
 
-/// The leader, then those that follow it.
-fn leader_first(place: &Place) -> Option<Vec<&Member>> {
-    let leader = place.leader()?;
-    let followers = place.members.iter().filter(|member| member.id != leader.id);
-    Some(std::iter::once(leader).chain(followers).collect())
-}
-
-/// Without a leader nobody serves a slot, and there is nothing to list.
+/// It names a master also while nobody leads: a client that is left without slots may never ask again.
 fn slots(place: &Place) -> Reply {
-    let Some(members) = leader_first(place) else { return Reply::EMPTY_ARRAY };
+    let Some(master) = place.master() else { return Reply::EMPTY_ARRAY };
+    let members = std::iter::once(master).chain(place.followers().filter(|it| !it.is_down));
     let endpoint = |member: &Member| {
         Reply::Array(vec![
             Reply::bulk(member.host.clone()),
@@ -103,7 +108,7 @@ fn slots(place: &Place) -> Reply {
         ])
     };
     let range = [Reply::Integer(0), Reply::Integer(LAST_SLOT.into())];
-    let range = range.into_iter().chain(members.into_iter().map(endpoint));
+    let range = range.into_iter().chain(members.map(endpoint));
     Reply::Array(vec![Reply::Array(range.collect())])
 }
 
@@ -119,22 +124,15 @@ fn shards(place: &Place) -> Reply {
 
 fn shard_node(place: &Place, member: &Member) -> Reply {
     let leads = place.leader == Some(member.id);
-    let offset = if member.id == place.me { place.applied } else { member.matched.unwrap_or(0) };
     map([
         ("id", Reply::bulk(place.node_name(member.id))),
         ("port", Reply::Integer(member.port.into())),
         ("ip", Reply::bulk(member.host.clone())),
         ("endpoint", Reply::bulk(member.host.clone())),
         ("role", Reply::bulk(if leads { "master" } else { "replica" })),
-        ("replication-offset", Reply::count(offset)),
-        ("health", Reply::bulk(health(place, member))),
+        ("replication-offset", Reply::count(place.offset_of(member))),
+        ("health", Reply::bulk(if member.is_down { "fail" } else { "online" })),
     ])
-}
-
-/// The leader knows who is silent; the others do not.
-fn health(place: &Place, member: &Member) -> &'static str {
-    let is_judge = place.leader == Some(place.me) && member.id != place.me;
-    if is_judge && !member.is_connected() { "fail" } else { "online" }
 }
 
 fn map<const N: usize>(facts: [(&'static str, Reply); N]) -> Reply {
@@ -149,8 +147,7 @@ fn replicas(place: &Place, node: &str) -> Result<Reply, ReplyError> {
     if place.leader != Some(id) {
         return Err(ReplyError::Raw("ERR The specified node is not a master".into()));
     }
-    let followers = place.members.iter().filter(|member| member.id != id);
-    let lines = followers.map(|member| Reply::bulk(node_line(place, member)));
+    let lines = place.followers().map(|member| Reply::bulk(node_line(place, member)));
     Ok(Reply::Array(lines.collect()))
 }
 
@@ -231,7 +228,7 @@ mod tests {
         assert_eq!(range.len(), 5);
         let mut lost = shard_of_three(3);
         lost.leader = None;
-        assert_eq!(slots(&lost), Reply::EMPTY_ARRAY);
+        assert!(format!("{:?}", slots(&lost)).contains("10.0.0.3"));
         assert!(info(&lost).starts_with("cluster_state:fail\r\n"));
     }
 
@@ -247,13 +244,12 @@ mod tests {
     }
 
     #[test]
-    fn only_the_leader_judges_health() {
+    fn a_replica_that_is_down_serves_no_slots() {
         let mut place = shard_of_three(1);
-        place.members[1].silent_ms = Some(60_000);
-        assert_eq!(health(&place, &place.members[1]), "fail");
-        assert_eq!(health(&place, &place.members[0]), "online");
-        place.me = 3;
-        assert_eq!(health(&place, &place.members[1]), "online");
+        place.members[1].is_down = true;
+        let line = node_line(&place, &place.members[1]);
+        assert!(line.contains(" slave,fail ") && line.ends_with(" disconnected"), "{line}");
+        assert!(!format!("{:?}", slots(&place)).contains("10.0.0.2"));
     }
 
     #[test]

@@ -14,6 +14,7 @@ mod modules;
 mod persistence;
 mod raft;
 mod replication;
+mod sentinel;
 mod server;
 mod stats;
 mod talus;
@@ -26,6 +27,7 @@ use resp::Reply;
 
 use super::place::Place;
 use crate::server::{Replica, Server};
+use crate::session::Door;
 
 /// One line of INFO.
 pub struct Field {
@@ -46,6 +48,7 @@ fn zeros<const N: usize>(names: [&'static str; N]) -> [Field; N] {
 /// What sections are made of: the node and its place, the same for all sections of one answer.
 struct Facts<'a> {
     server: &'a Server,
+    door: Door,
     replica: Arc<Replica>,
     place: Place,
 }
@@ -84,6 +87,15 @@ const SECTIONS: &[Section] = &[
     section("talus", "Talus", Shown::ByDefault, talus::fields),
 ];
 
+/// Those of a Sentinel, which has no data.
+const SENTINEL_SECTIONS: &[Section] = &[
+    section("server", "Server", Shown::ByDefault, server::fields),
+    section("clients", "Clients", Shown::ByDefault, clients::fields),
+    section("stats", "Stats", Shown::ByDefault, stats::fields),
+    section("cpu", "CPU", Shown::ByDefault, cpu::fields),
+    section("sentinel", "Sentinel", Shown::ByDefault, sentinel::fields),
+];
+
 const fn section(
     name: &'static str,
     title: &'static str,
@@ -109,11 +121,12 @@ impl Section {
 }
 
 /// INFO.
-pub fn info(server: &Server, names: &[String]) -> Reply {
+pub fn info(server: &Server, door: Door, names: &[String]) -> Reply {
     let replica = server.replica.load_full();
     let place = Place::of(&replica);
-    let facts = Facts { server, replica, place };
-    let asked = SECTIONS.iter().filter(|section| section.is_asked_for(names));
+    let facts = Facts { server, door, replica, place };
+    let known = if door == Door::Sentinel { SENTINEL_SECTIONS } else { SECTIONS };
+    let asked = known.iter().filter(|section| section.is_asked_for(names));
     let sections = asked.map(|section| (section.title, (section.fields)(&facts)));
     Reply::text(print(sections))
 }

@@ -29,6 +29,7 @@ mod process;
 mod pubsub;
 mod replication;
 mod scripts;
+mod sentinel;
 mod slowlog;
 mod store;
 mod time;
@@ -40,12 +41,14 @@ use resp::Reply;
 
 use super::{Client, Server, monitor, tracking};
 use crate::commands::verbs::AdminVerb;
+use crate::session::{Door, Gatekeeper};
 
 pub use acl_file::FirstUsers;
 pub use blocked::{Blocked, Unblock, Waiting, unblocked};
 pub use memory::MemoryMarks;
 pub use persistence::{Saves, save_at_points};
 pub use scripts::RunningScripts;
+pub use sentinel::announce_changes;
 pub use slowlog::{SlowLog, redacted};
 
 /// Carries out what `client` asks of the node.
@@ -53,7 +56,7 @@ pub async fn carry_out(server: &Arc<Server>, client: &Arc<Client>, verb: AdminVe
     use AdminVerb as Verb;
     match verb {
         Verb::Time => time::time(),
-        Verb::Info { sections } => info::info(server, &sections),
+        Verb::Info { sections } => info::info(server, server.door(client), &sections),
         Verb::ConfigGet(patterns) => config::get(server, &patterns),
         Verb::ConfigSet(pairs) => config::set(server, &pairs).await,
         Verb::ConfigRewrite => config::rewrite(server).await,
@@ -68,6 +71,7 @@ pub async fn carry_out(server: &Arc<Server>, client: &Arc<Client>, verb: AdminVe
         Verb::Monitor => monitor::monitor(server, client).await,
         Verb::Debug(verb) => debug::debug(server, client, verb).await,
         Verb::Migrate(migration) => migrate::migrate(server, client, &migration).await.into(),
+        Verb::Role if server.door(client) == Door::Sentinel => sentinel::role(server),
         Verb::Role => replication::role(server),
         Verb::ReplicaOf { host, port } => replication::replica_of(server, host, port).await,
         Verb::ReplicaOfNoOne => replication::replica_of_no_one(server).await,
@@ -84,6 +88,7 @@ pub async fn carry_out(server: &Arc<Server>, client: &Arc<Client>, verb: AdminVe
         Verb::BgRewriteAof => persistence::rewrite_log(server),
         Verb::Shutdown(how) => persistence::shut_down(server, how).await,
         Verb::Cluster(verb) => cluster::cluster(server, verb).await,
+        Verb::Sentinel(verb) => sentinel::sentinel(server, verb).await.into(),
         Verb::TalusMembers => members::members(server),
         Verb::Publish { sharded, channel, message } => {
             pubsub::publish(server, sharded, channel, message)

@@ -1,11 +1,14 @@
-//! This node's place in its shard, as ROLE, INFO, CLUSTER, WAIT and FAILOVER see it.
+//! This node's place in its shard, as ROLE, INFO, CLUSTER, SENTINEL, WAIT and FAILOVER see it.
 //!
 //! Taken once per request from the status of consensus, so that one answer never mixes two
 //! states. Redis knows masters and slaves: the leader is the master, every other member a slave.
 
-use raft::{ClusterId, Lost, NodeId, Role, ShardId, Status};
+use std::sync::Arc;
+use std::time::Duration;
 
-use crate::server::Replica;
+use raft::{Lost, NodeId, Role, ShardId};
+
+use crate::server::{Replica, reads};
 
 /// A member, and how far it has come.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,6 +25,10 @@ pub struct Member {
     pub http: String,
     /// Whether it has a vote.
     pub is_voter: bool,
+    /// Its `replica-priority`; 0 without a vote, as Redis never makes a master of such a slave.
+    pub priority: u32,
+    /// Whether it is another node, which does not answer this one.
+    pub is_down: bool,
     /// Up to where its log is known to equal the leader's; only the leader knows.
     pub matched: Option<u64>,
     /// Milliseconds since it last answered the leader; only the leader knows.
@@ -31,7 +38,18 @@ pub struct Member {
 /// Who has been silent for longer is not counted as connected.
 const SILENT_MS_MAX: u64 = 10_000;
 
+/// Who has not answered this node for so long is down.
+pub const DOWN_AFTER: Duration = Duration::from_secs(2);
+
+/// How long the question who leads waits for the end of an election.
+const ELECTION_MAX: Duration = Duration::from_secs(2);
+
 impl Member {
+    /// Where clients reach it, as Redis writes that: without brackets.
+    pub fn address(&self) -> String {
+        format!("{}:{}", self.host, self.port)
+    }
+
     /// Whether it follows the leader at present, as far as the leader knows.
     pub fn is_connected(&self) -> bool {
         self.silent_ms.is_some_and(|silent| silent <= SILENT_MS_MAX)
@@ -94,15 +112,15 @@ impl Place {
     /// Where this node is now.
     pub fn of(replica: &Replica) -> Self {
         let consensus = &replica.consensus;
-        let place = Self::new(consensus.cluster(), consensus.shard(), &consensus.status());
-        let silence = consensus.leader_silence();
-        let leader_silent_ms = silence.map(|silence| silence.as_millis() as u64);
-        let (link, is_removed) = (Link::of(&consensus.contact()), replica.is_removed());
-        Self { leader_silent_ms, link, is_removed, ..place }
-    }
-
-    /// Where `status` puts this node.
-    fn new(cluster: ClusterId, shard: ShardId, status: &Status) -> Self {
+        let (status, link) = (consensus.status(), Link::of(&consensus.contact()));
+        let votes = |id: NodeId| status.voters.contains(&id);
+        let is_down = |id: NodeId| match consensus.silence_of(id) {
+            _ if id == status.node => false,
+            _ if Some(id) == status.leader => link == Link::Down,
+            Some(silence) => silence > DOWN_AFTER,
+            // Learners do not ask each other.
+            None => votes(id) || votes(status.node),
+        };
         let member = |(id, node): (&NodeId, &raft::Node)| {
             let (host, port) = host_and_port(&node.resp);
             Member {
@@ -111,26 +129,40 @@ impl Place {
                 port,
                 rpc: node.rpc.clone(),
                 http: node.http.clone(),
-                is_voter: status.voters.contains(id),
+                is_voter: votes(*id),
+                priority: if votes(*id) { consensus.priority_of(*id) } else { 0 },
+                is_down: is_down(*id),
                 matched: status.replication.get(id).copied(),
                 silent_ms: status.silent_ms.get(id).copied(),
             }
         };
         Self {
-            cluster: cluster.to_string(),
-            shard,
+            cluster: consensus.cluster().to_string(),
+            shard: consensus.shard(),
             me: status.node,
             role: status.role,
             term: status.term,
             leader: status.leader,
-            leader_silent_ms: None,
-            link: Link::Down,
-            is_removed: false,
+            leader_silent_ms: consensus.leader_silence().map(|it| it.as_millis() as u64),
+            link,
+            is_removed: replica.is_removed(),
             last_log: status.last_log,
             committed: status.committed,
             applied: status.applied,
             members: status.members.iter().map(member).collect(),
         }
+    }
+
+    /// The same once a quorum has confirmed a leader, or has not for a while. Clients ask who leads when their master
+    /// has just died: this node would name that one for a second more, and some would wait for it for ever.
+    pub async fn after_election(replica: &Arc<Replica>) -> Self {
+        let _ = tokio::time::timeout(ELECTION_MAX, reads::barrier(replica)).await;
+        Self::of(replica)
+    }
+
+    /// Whether there is a leader, with which this node is in touch.
+    pub fn is_served(&self) -> bool {
+        self.leader.is_some() && self.link != Link::Down
     }
 
     /// Whether it answers as a master: it leads, or votes alone. A node that has yet to be told of
@@ -166,6 +198,22 @@ impl Place {
         self.member(self.leader?)
     }
 
+    /// Whom clients are sent to: the leader, or for want of one this node, which will know the next.
+    pub fn master(&self) -> Option<&Member> {
+        self.leader().or_else(|| self.myself())
+    }
+
+    /// All members but that one.
+    pub fn followers(&self) -> impl Iterator<Item = &Member> {
+        let master = self.leader.unwrap_or(self.me);
+        self.members.iter().filter(move |member| member.id != master)
+    }
+
+    /// The members that have a vote.
+    pub fn voters(&self) -> impl Iterator<Item = &Member> {
+        self.members.iter().filter(|member| member.is_voter)
+    }
+
     /// The members that follow this node, if it leads.
     pub fn replicas(&self) -> impl Iterator<Item = &Member> {
         self.others().filter(|member| member.is_connected())
@@ -174,6 +222,11 @@ impl Place {
     /// The other members.
     pub fn others(&self) -> impl Iterator<Item = &Member> {
         self.members.iter().filter(|member| member.id != self.me)
+    }
+
+    /// How far a member has come; 0 if that is not known here.
+    pub fn offset_of(&self, member: &Member) -> u64 {
+        if member.id == self.me { self.applied } else { member.matched.unwrap_or(0) }
     }
 
     /// The member at an address for clients.
@@ -217,6 +270,8 @@ pub(super) mod tests {
             rpc: format!("10.0.0.{id}:16379"),
             http: format!("10.0.0.{id}:6380"),
             is_voter: id < 3,
+            priority: if id < 3 { 100 } else { 0 },
+            is_down: false,
             matched: (me == 1).then_some(100 - id),
             silent_ms: (me == 1 && id > 1).then_some(1200),
         };

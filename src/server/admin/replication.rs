@@ -51,8 +51,8 @@ fn link_state(place: &Place) -> &'static str {
 /// REPLICAOF host port.
 pub async fn replica_of(server: &Server, host: String, port: u16) -> Reply {
     let place = Place::of(&server.replica.load());
-    let follows = |leader: &Member| leader.host == host && leader.port == port;
-    if !place.is_master() && place.leader().is_some_and(follows) {
+    // Any member stands for its cluster.
+    if !place.is_master() && place.at(&host, port).is_some_and(|member| member.id != place.me) {
         return Reply::simple("OK Already connected to specified master");
     }
     server.control.replica_of(host, port).await.map(|()| Reply::OK).into()

@@ -23,6 +23,7 @@ use super::Server;
 use super::pushes::Pushes;
 use crate::clients::Client;
 use crate::commands::verbs::{Subscription, Topic};
+use crate::session::{Door, Gatekeeper};
 use subscriptions::Subscriptions;
 
 /// Names that are looked at while others wait.
@@ -38,6 +39,19 @@ impl Server {
     /// Tells the subscribers at this node what was published, here or elsewhere. How many they are.
     pub fn tell(&self, publication: &Publication) -> usize {
         self.pubsub.tell(publication, &self.pushes)
+    }
+
+    /// Tells the subscribers at this node of an event of Sentinel. An application that listens to `*` at the port for
+    /// data means its own channels, and is spared.
+    pub fn announce(&self, channel: &'static str, message: String) {
+        let event =
+            Publication { channel: channel.into(), message: message.into(), sharded: false };
+        for (message, subscribers) in self.pubsub.subscriptions.read().audience(&event) {
+            let is_for_all = matches!(&message, Reply::Push(words) if words[1] == Reply::bulk("*"));
+            let hears = |client: &&Arc<Client>| !is_for_all || self.door(client) == Door::Sentinel;
+            let push = self.pushes.write(&message, Protocol::Resp3);
+            subscribers.values().filter(hears).for_each(|client| push.send(client));
+        }
     }
 }
 

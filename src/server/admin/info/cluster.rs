@@ -1,8 +1,8 @@
 //! `# Cluster`: whether clients must find the node of a key themselves.
 
 use super::{Facts, Field, field};
+use crate::session::Door;
 
-/// They need not: every node serves every key.
-pub(super) fn fields(_: &Facts<'_>) -> Vec<Field> {
-    vec![field("cluster_enabled", 0)]
+pub(super) fn fields(facts: &Facts<'_>) -> Vec<Field> {
+    vec![field("cluster_enabled", u8::from(facts.door == Door::Cluster))]
 }

@@ -49,16 +49,11 @@ fn as_slave(place: &Place) -> Vec<Field> {
         fields.push(field("master_link_down_since_seconds", silent_s));
     }
     fields.extend([
-        field("slave_priority", if may_lead(place) { 100 } else { 0 }),
+        field("slave_priority", place.myself().map_or(0, |me| me.priority)),
         field("slave_read_only", 1),
         field("replica_announced", 1),
     ]);
     fields
-}
-
-/// Redis never makes a master of a slave with priority 0.
-fn may_lead(place: &Place) -> bool {
-    place.myself().is_some_and(|member| member.is_voter)
 }
 
 fn slave((number, member): (usize, &Member)) -> Field {

@@ -17,7 +17,7 @@ pub(super) fn fields(facts: &Facts<'_>) -> Vec<Field> {
         field("redis_git_sha1", "00000000"),
         field("redis_git_dirty", 0),
         field("redis_build_id", "0"),
-        field("redis_mode", "standalone"),
+        field("redis_mode", facts.door.mode()),
         field("os", process::operating_system()),
         field("arch_bits", usize::BITS),
         field("monotonic_clock", "POSIX clock_gettime"),
