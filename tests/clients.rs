@@ -8,9 +8,13 @@
 //! * `disconnected` uses the leader, with the retry that its library documents. As when Redis restarts,
 //!   steps may fail and jobs run again, but it must recover by itself and find all that succeeded.
 //!
+//! `clients/doors.rs` has clients that look for the leader themselves.
+//!
 //! `make setup-test` installs them beside the target directory.
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
+#[path = "clients/doors.rs"]
+mod doors;
 mod missing;
 #[path = "cluster/mod.rs"]
 mod processes;
@@ -41,13 +45,17 @@ fn installed() -> PathBuf {
     binary.ancestors().nth(3).unwrap().join("clients")
 }
 
+fn has_libraries() -> bool {
+    let are_there = installed().join("versions").exists();
+    if !are_there {
+        missing::skip("client libraries: `make setup-test`");
+    }
+    are_there
+}
+
 /// Three nodes, if the clients are installed.
 fn cluster() -> Option<Cluster> {
-    if !installed().join("versions").exists() {
-        missing::skip("client libraries: `make setup-test`");
-        return None;
-    }
-    Some(Cluster::start(3))
+    has_libraries().then(|| Cluster::start(3))
 }
 
 /// A script that runs. What it has against the server is on standard error.
