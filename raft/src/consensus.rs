@@ -35,6 +35,7 @@ use crate::options::{FOUNDER_MAX, Options};
 use crate::peers::Peers;
 use crate::probe::{Clock, Probes};
 use crate::read::{Barrier, ReadError, Rounds};
+use crate::recency::Recency;
 use crate::resume;
 use crate::snapshot::Snapshots;
 use crate::snapshot::receive::Receiver;
@@ -197,7 +198,8 @@ impl<S: StateMachine> Consensus<S> {
         let Setup { cluster, shard, node, addresses, clock, speakers, .. } = setup;
         let Setup { dir, mut machine, mut log, peers, options, on_fault, on_stage, .. } = setup;
         let probes = Arc::new(Probes::new(addresses, clock));
-        let sender = Sender { cluster, shard, node, speakers, probes };
+        let recency = Arc::new(Recency::new(options.election_min_ms));
+        let sender = Sender { cluster, shard, node, speakers, probes, recency };
         let io = |source| OpenError::Io { shard, source };
         let config = Arc::new(options.config()?);
         let options = Arc::new(options);
@@ -222,6 +224,7 @@ impl<S: StateMachine> Consensus<S> {
         let observed = Observed {
             log,
             local: Arc::clone(&local),
+            recency: Arc::clone(&sender.recency),
             growth: Arc::clone(&growth),
             on_stage: Arc::clone(&on_stage),
         };
@@ -236,8 +239,7 @@ impl<S: StateMachine> Consensus<S> {
         );
         let raft = Raft::new(node, config, network, observed, adapter).await;
         let raft = raft.map_err(|fatal| OpenError::Refused(fatal.to_string()))?;
-        let (reads, limits) = (raft.clone(), Arc::clone(&options));
-        let barrier = barrier(reads, watermark.clone(), limits, &sender, &peers);
+        let barrier = barrier(&raft, watermark.clone(), &options, &sender, &peers);
         let inner = Arc::new(Inner {
             status: status::follow(raft.clone(), watermark.clone(), Arc::clone(&sender.probes)),
             raft,
@@ -510,12 +512,13 @@ fn network(
 
 /// Starts the rounds that reads wait for.
 fn barrier<S: StateMachine>(
-    raft: Raft<Types<S>, Adapter<S>>,
+    raft: &Raft<Types<S>, Adapter<S>>,
     applied: watch::Receiver<u64>,
-    options: Arc<Options>,
+    options: &Arc<Options>,
     sender: &Sender,
     peers: &Peers,
 ) -> Barrier {
+    let (raft, options) = (raft.clone(), Arc::clone(options));
     Rounds { raft, applied, sender: sender.clone(), peers: peers.clone(), options }.start()
 }
 

@@ -327,7 +327,10 @@ impl<S: StateMachine> Inner<S> {
         if to == self.node() {
             return Ok(to);
         }
+        // The successor is elected at once. Rounds that queue behind the transfer fail.
+        let suspension = self.sender().recency.suspend_lease();
         self.raft().trigger().transfer_leader(to).await.map_err(|_| MembershipError::Stopped)?;
+        drop(suspension);
         let mut server = self.raft().server_metrics();
         let moved = async {
             loop {

@@ -37,6 +37,7 @@ use crate::observe::Growth;
 use crate::options::Options;
 use crate::peers::{Peers, Purpose};
 use crate::probe::{Probes, probe};
+use crate::recency::Recency;
 use crate::snapshot::SnapshotDir;
 use crate::snapshot::send::{self, SendError};
 use crate::speakers::Speakers;
@@ -58,6 +59,7 @@ pub(crate) struct Sender {
     pub node: NodeId,
     pub speakers: Speakers,
     pub probes: Arc<Probes>,
+    pub recency: Arc<Recency>,
 }
 
 impl Sender {
@@ -250,6 +252,7 @@ impl Client {
         let unanswered = Unanswered::new(Arc::clone(&self.growth), patience);
         let (sent, speakers) = (unanswered.clone(), self.sender.speakers.clone());
         let meter = Meter(Arc::clone(&self.on_stage));
+        let recency = Arc::clone(&self.sender.recency);
         // The connection may go on asking for requests after the answers are given up. All streams to a member draw
         // from one source, so it would take those of the next one, and nobody would miss them.
         let (open, closed) = oneshot::channel::<()>();
@@ -258,7 +261,7 @@ impl Client {
             sent.push(after, request.entries.iter().map(entry_size).sum());
             // If another process speaks for the member since, the one at this stream has to know.
             route.target_start = speakers.last(route.target);
-            meter.sent(append_out(route.clone(), &request))
+            meter.sent(append_out(route.clone(), &request, &recency))
         });
         let mut client = self.connected::<S>()?;
         let call = client.append(requests);
@@ -273,7 +276,10 @@ impl Client {
 fn append_out<S: StateMachine>(
     route: wire::Route,
     request: &AppendEntriesRequest<Types<S>>,
+    recency: &Recency,
 ) -> wire::AppendRequest {
+    // Reads under the lease rely on it: no commit leaves this node by another way.
+    recency.tell(request.leader_commit.map_or(0, |id| id.index));
     wire::AppendRequest {
         route: Some(route),
         vote: Some(vote_out(&request.vote)),
@@ -306,7 +312,8 @@ impl<S: StateMachine> RaftNetworkV2<Types<S>> for Client {
     ) -> Result<AppendEntriesResponse<Types<S>>, RPCError<Types<S>>> {
         let last: Option<LogId> =
             request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
-        let message = append_out(self.route::<S>(option.hard_ttl()).await?, &request);
+        let route = self.route::<S>(option.hard_ttl()).await?;
+        let message = append_out(route, &request, &self.sender.recency);
         let mut client = self.connected::<S>()?;
         let message = Meter(Arc::clone(&self.on_stage)).sent(message);
         let mut calls = std::mem::take(&mut self.heartbeats);

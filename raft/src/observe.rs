@@ -2,8 +2,9 @@
 //!
 //! One knows, without asking anybody, whether this node may answer reads alone: it does while it
 //! leads and is the only voter. Whatever may end that passes through the log first, as a vote or
-//! as an entry with another membership, and is seen here before the log has it. The other counts
-//! bytes, to know when a snapshot is due, how much log can go, and who is too far behind for it.
+//! as an entry with another membership, and is seen here before the log has it; the same ends a
+//! lease. The other counts bytes, to know when a snapshot is due, how much log can go, and who is too
+//! far behind for it.
 
 use std::collections::VecDeque;
 use std::io;
@@ -16,6 +17,7 @@ use parking_lot::Mutex;
 use crate::consensus::LogStore;
 use crate::convert::{entry_size, since_proposal};
 use crate::machine::StateMachine;
+use crate::recency::Recency;
 use crate::stage::{OnStage, Stage};
 use crate::types::{Entry, LogId, Membership, NodeId, Payload, Types, Vote};
 
@@ -156,6 +158,7 @@ impl Growth {
 pub(crate) struct Observed<L> {
     pub log: L,
     pub local: Arc<LocalReads>,
+    pub recency: Arc<Recency>,
     pub growth: Arc<Growth>,
     pub on_stage: OnStage,
 }
@@ -177,6 +180,7 @@ where
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         self.local.on_vote(vote);
+        self.recency.revoke_lease();
         self.log.save_vote(vote).await
     }
 
@@ -194,9 +198,12 @@ where
         I::IntoIter: Send,
     {
         let (local, growth) = (Arc::clone(&self.local), Arc::clone(&self.growth));
-        let on_stage = Arc::clone(&self.on_stage);
+        let (on_stage, recency) = (Arc::clone(&self.on_stage), Arc::clone(&self.recency));
         let observed = entries.into_iter().inspect(move |entry| {
             local.on_entry(entry);
+            if matches!(entry.payload, Payload::Membership(_)) {
+                recency.revoke_lease();
+            }
             since_proposal(entry).into_iter().for_each(|took| on_stage(Stage::Append, took));
             growth.add(entry_size(entry) as u64, entry.log_id.index);
         });

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{LinearizableReadError, RaftError};
 use openraft::{LinearizerOption, Raft};
 use proto::node::v1 as wire;
@@ -21,6 +22,7 @@ use crate::mutant::Mutant;
 use crate::network::{Calls, Sender};
 use crate::options::Options;
 use crate::peers::{Peers, Purpose};
+use crate::recency::Moment;
 use crate::types::{Node, NodeId, Types};
 
 /// Why a read cannot be linearizable now. The read itself did nothing.
@@ -120,6 +122,13 @@ enum Round {
     Failed(ReadError),
 }
 
+/// What a round has come to.
+struct Found {
+    index: u64,
+    /// Whether it gives this node the lease.
+    has_led: bool,
+}
+
 /// Between two attempts of a round.
 const PAUSE: Duration = Duration::from_millis(10);
 
@@ -155,8 +164,9 @@ impl<S: StateMachine> Rounds<S> {
             if waiting.is_empty() {
                 continue;
             }
+            let begun = self.sender.recency.now();
             match self.round(&mut waiting, &mut calls).await {
-                Ok(index) => self.release(std::mem::take(&mut waiting), index),
+                Ok(found) => self.release(std::mem::take(&mut waiting), found, begun),
                 Err(ReadError::Stopped) => {
                     waiting.drain(..).for_each(|ask| ask.fail(ReadError::Stopped));
                     return;
@@ -171,9 +181,9 @@ impl<S: StateMachine> Rounds<S> {
     }
 
     /// One attempt. Other nodes that asked a node which does not lead are told so.
-    async fn round(&self, waiting: &mut Vec<Ask>, calls: &mut Indexes) -> Result<u64, ReadError> {
+    async fn round(&self, waiting: &mut Vec<Ask>, calls: &mut Indexes) -> Result<Found, ReadError> {
         let leader = match self.as_leader().await {
-            Round::Index(index) => return Ok(index),
+            Round::Index(index) => return Ok(Found { index, has_led: self.votes() }),
             Round::Failed(error) => return Err(error),
             Round::NotLeader(leader) => leader,
         };
@@ -187,7 +197,13 @@ impl<S: StateMachine> Rounds<S> {
             return Err(ReadError::NoLeader);
         }
         let (id, node) = leader.ok_or(ReadError::NoLeader)?;
-        self.ask_leader(id, &node, calls).await
+        self.ask_leader(id, &node, calls).await.map(|index| Found { index, has_led: false })
+    }
+
+    /// A leader without a vote gets no lease: if it leaves a single voter behind, that elects itself at once.
+    fn votes(&self) -> bool {
+        let members = Arc::clone(&self.raft.server_metrics().borrow_watched().membership_config);
+        members.voter_ids().any(|id| id == self.sender.node)
     }
 
     async fn as_leader(&self) -> Round {
@@ -238,9 +254,12 @@ impl<S: StateMachine> Rounds<S> {
     }
 
     /// Answers everybody, local reads once the index is applied here.
-    fn release(&self, waiting: Vec<Ask>, index: u64) {
+    fn release(&self, waiting: Vec<Ask>, Found { index, has_led }: Found, begun: Moment) {
         let mut behind = Vec::new();
         let applied = *self.applied.borrow();
+        if applied >= index {
+            self.sender.recency.confirm(begun, has_led);
+        }
         for ask in waiting {
             match ask {
                 Ask::Remote(reply, _) => {
@@ -253,24 +272,36 @@ impl<S: StateMachine> Rounds<S> {
             }
         }
         if !behind.is_empty() {
-            tokio::spawn(catch_up(self.applied.clone(), index, behind));
+            let recency = Arc::clone(&self.sender.recency);
+            let confirm = move || recency.confirm(begun, has_led);
+            tokio::spawn(catch_up(self.applied.clone(), index, confirm, behind));
         }
     }
 }
 
 /// Releases reads when an index is applied, or the last of them has waited long enough.
 async fn catch_up(
-    mut applied: watch::Receiver<u64>,
+    applied: watch::Receiver<u64>,
     index: u64,
+    confirm: impl FnOnce(),
     waiting: Vec<(oneshot::Sender<Result<u64, ReadError>>, Instant)>,
 ) {
     let Some(deadline) = waiting.iter().map(|(_, deadline)| *deadline).max() else { return };
-    let answer = match timeout_at(deadline, applied.wait_for(|applied| *applied >= index)).await {
+    let answer = reach(applied, index, deadline).await.inspect(|_| confirm());
+    for (reply, _) in waiting {
+        let _ = reply.send(answer);
+    }
+}
+
+/// Waits until an index is applied, and returns what is.
+pub(crate) async fn reach(
+    mut applied: watch::Receiver<u64>,
+    index: u64,
+    deadline: Instant,
+) -> Result<u64, ReadError> {
+    match timeout_at(deadline, applied.wait_for(|applied| *applied >= index)).await {
         Ok(Ok(applied)) => Ok(*applied),
         Ok(Err(_)) => Err(ReadError::Stopped),
         Err(_) => Err(ReadError::Timeout),
-    };
-    for (reply, _) in waiting {
-        let _ = reply.send(answer);
     }
 }

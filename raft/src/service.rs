@@ -162,6 +162,9 @@ impl<S: StateMachine> consensus_server::Consensus for ConsensusService<S> {
         let vote = required_vote(&message.vote).map_err(malformed)?;
         let mut request = VoteRequest::new(vote, some_log_id_in(&message.last_log_id));
         request.leadership_transfer = message.transfer;
+        if !message.transfer {
+            consensus.keep_promise().await;
+        }
         let raft = consensus.raft();
         let reply = match message.pre_vote {
             true => raft.pre_vote(request).await,
