@@ -154,7 +154,15 @@ impl Txn<'_> {
             return Err(Error::WrongType);
         }
         let (version, deadline) = (self.log_index(), old.and_then(|old| old.deadline));
-        Ok(Header { kind, encoding: Encoding::Raw, version, deadline, fields: None, size })
+        Ok(Header {
+            kind,
+            encoding: Encoding::Raw,
+            version,
+            deadline,
+            fields: None,
+            fence: 0,
+            size,
+        })
     }
 }
 

@@ -198,6 +198,10 @@ impl Hash {
         self.number(u64::from(header.deadline.is_some()));
         self.number(header.deadline.unwrap_or_default());
         self.number(header.size);
+        // Only then: versions that know no fences are to come to the same digest.
+        if header.fence != 0 {
+            self.number(header.fence);
+        }
         match entry.body {
             _ if !header.kind.is_bytes() => self.elements(view, row, entry)?,
             Body::Inline(offset) => self.0.update(&row.value()[offset..]),

@@ -11,7 +11,8 @@ const FORMAT_2: u8 = 0x20;
 const HAS_DEADLINE: u8 = 0x80;
 const HAS_ROWS: u8 = 0x40;
 const HAS_FIELD_DEADLINES: u8 = 0x20;
-const ENCODING: u8 = 0x1f;
+const HAS_FENCE: u8 = 0x10;
+const ENCODING: u8 = 0x0f;
 /// Longest string that Redis keeps in one allocation with its object.
 const EMBSTR_BYTES_MAX: usize = 44;
 
@@ -197,6 +198,8 @@ pub struct Header {
     pub deadline: Option<Millis>,
     /// Of a hash whose fields have deadlines, or once had.
     pub fields: Option<FieldDeadlines>,
+    /// Of a string, the highest token of a fenced write; 0 if there was none.
+    pub fence: u64,
     /// Bytes of a string or a blob, elements of anything else; fields that have expired are among them until they are
     /// removed.
     pub size: u64,
@@ -266,6 +269,7 @@ impl Entry {
         let deadline = if flags & HAS_DEADLINE == 0 { None } else { Some(rest.number()?) };
         let has_field_deadlines = flags & HAS_FIELD_DEADLINES != 0;
         let fields = if has_field_deadlines { Some(rest.field_deadlines()?) } else { None };
+        let fence = if flags & HAS_FENCE == 0 { 0 } else { rest.number()? };
         let (size, body) = if flags & HAS_ROWS != 0 {
             let (size, home) = (rest.number()?, Home::of(&rest.take()?));
             (size, Body::Rows(home, value.len() - rest.0.len()))
@@ -278,17 +282,18 @@ impl Entry {
             }
             (u16::from_be_bytes(rest.take()?).into(), Body::Inline(offset))
         };
-        Ok(Self { header: Header { kind, encoding, version, deadline, fields, size }, body })
+        Ok(Self { header: Header { kind, encoding, version, deadline, fields, fence, size }, body })
     }
 
     /// Writes a header; an inline value, or where trees begin, is to follow.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        let Header { kind, encoding, version, deadline, fields, size } = self.header;
+        let Header { kind, encoding, version, deadline, fields, fence, size } = self.header;
         let deadline_flag = if deadline.is_some() { HAS_DEADLINE } else { 0 };
         let rows_flag = if self.body.home().is_some() { HAS_ROWS } else { 0 };
         out.push(kind.encode());
         let fields_flag = if fields.is_some() { HAS_FIELD_DEADLINES } else { 0 };
-        out.push(encoding as u8 | deadline_flag | rows_flag | fields_flag);
+        let fence_flag = if fence != 0 { HAS_FENCE } else { 0 };
+        out.push(encoding as u8 | deadline_flag | rows_flag | fields_flag | fence_flag);
         out.extend_from_slice(&version.to_be_bytes());
         if let Some(deadline) = deadline {
             out.extend_from_slice(&deadline.to_be_bytes());
@@ -296,6 +301,9 @@ impl Entry {
         if let Some(FieldDeadlines { first, last }) = fields {
             out.extend_from_slice(&first.unwrap_or(NEVER).to_be_bytes());
             out.extend_from_slice(&last.unwrap_or(NEVER).to_be_bytes());
+        }
+        if fence != 0 {
+            out.extend_from_slice(&fence.to_be_bytes());
         }
         if let Body::Rows(home, _) = self.body {
             out.extend_from_slice(&size.to_be_bytes());
@@ -373,14 +381,16 @@ mod tests {
         let none = Some(FieldDeadlines { first: None, last: None });
         for (kind, encoding) in Kind::ALL.into_iter().zip(Encoding::ALL) {
             let inline = if kind.is_bytes() { 3 } else { 0x6162 };
-            for (deadline, fields, body, size) in [
-                (None, None, Body::Inline(10), inline),
-                (Some(5), None, Body::Inline(18), inline),
-                (None, None, Body::Rows(home(9), 32), 100_000),
-                (Some(u64::MAX), all, Body::Rows(home(u64::MAX), 56), u64::MAX),
-                (None, none, Body::Rows(home(9), 48), 7),
+            for (deadline, fields, fence, body, size) in [
+                (None, None, 0, Body::Inline(10), inline),
+                (Some(5), None, 0, Body::Inline(18), inline),
+                (Some(5), None, 6, Body::Inline(26), inline),
+                (None, None, 0, Body::Rows(home(9), 32), 100_000),
+                (None, None, 6, Body::Rows(home(9), 40), 100_000),
+                (Some(u64::MAX), all, 0, Body::Rows(home(u64::MAX), 56), u64::MAX),
+                (None, none, 0, Body::Rows(home(9), 48), 7),
             ] {
-                let header = Header { kind, encoding, version: 77, deadline, fields, size };
+                let header = Header { kind, encoding, version: 77, deadline, fields, fence, size };
                 let entry = Entry { header, body };
                 let mut bytes = Vec::new();
                 entry.encode(&mut bytes);
@@ -398,6 +408,7 @@ mod tests {
             version: 1,
             deadline,
             fields: Some(FieldDeadlines { first, last }),
+            fence: 0,
             size: 2,
         };
         let some_stay = header(None, Some(5), None);

@@ -174,6 +174,16 @@ impl Txn<'_> {
         Ok(())
     }
 
+    /// Gives a string the token of a fenced write, if there is one under the key.
+    pub fn set_fence(&mut self, key: &[u8], fence: u64) -> Result<()> {
+        let found = self.find_string(key)?;
+        let Some(&entry) = found.entry() else { return Ok(()) };
+        self.steps().spend(cost_in_row(&found))?;
+        let header = Header { fence, version: self.log_index(), ..entry.header };
+        self.put(&found, Entry { header, ..entry }, |out| out.extend_from_slice(behind(&found)));
+        Ok(())
+    }
+
     /// Puts in the place of a string, if there is one, what `change` makes of it, which also tells a result.
     /// Its deadline stays.
     pub fn update_string<T, E: From<Error>>(
@@ -230,15 +240,22 @@ impl Txn<'_> {
         }
     }
 
-    fn string_header(&self, encoding: Encoding, deadline: Option<Millis>, size: u64) -> Header {
-        let version = self.log_index();
-        Header { kind: Kind::String, encoding, version, deadline, fields: None, size }
+    /// The fence stays for as long as the key holds a string.
+    fn string_header(
+        &self,
+        found: &Found,
+        encoding: Encoding,
+        deadline: Option<Millis>,
+        size: u64,
+    ) -> Header {
+        let (version, fence) = (self.log_index(), found.entry().map_or(0, |old| old.header.fence));
+        Header { kind: Kind::String, encoding, version, deadline, fields: None, fence, size }
     }
 
     /// Writes a whole string.
     fn replace(&mut self, found: &Found, value: &[u8], deadline: Option<Millis>) {
         let encoding = Encoding::of_string(value);
-        let header = self.string_header(encoding, deadline, value.len() as u64);
+        let header = self.string_header(found, encoding, deadline, value.len() as u64);
         self.put_whole(found, header, value);
     }
 
@@ -265,7 +282,7 @@ impl Txn<'_> {
         let old = found.entry().copied();
         let size = old.map_or(0, |entry| entry.header.size).max(end);
         let deadline = old.and_then(|entry| entry.header.deadline);
-        let header = self.string_header(Encoding::Raw, deadline, size);
+        let header = self.string_header(found, Encoding::Raw, deadline, size);
         self.put_parts(found, header, [(offset, bytes)])?;
         Ok(size)
     }

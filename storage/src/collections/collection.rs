@@ -587,6 +587,7 @@ impl Drop for Open<'_, '_> {
             version: kept.unwrap_or_else(|| self.txn.log_index()),
             deadline: old.and_then(|old| old.deadline),
             fields: ends,
+            fence: 0,
             size: self.now.len,
         };
         let entry = Entry { header, body: self.now.body() };
