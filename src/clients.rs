@@ -2,6 +2,7 @@
 
 mod login;
 mod mailbox;
+mod position;
 mod tracking;
 
 use std::collections::BTreeMap;
@@ -23,6 +24,7 @@ use crate::commands::{self, Command};
 
 pub use login::Login;
 pub use mailbox::Mailbox;
+pub use position::Position;
 pub use tracking::TrackingMode;
 
 /// What others may know of a connection.
@@ -54,6 +56,8 @@ pub struct Client {
     expects_pushes: AtomicBool,
     /// CLIENT TRACKING.
     pub tracking: TrackingMode,
+    /// Where its writes are in the log.
+    pub position: Position,
     killed: AtomicBool,
     /// It was killed, or has begun to expect pushes.
     changed: Notify,
@@ -91,6 +95,7 @@ impl Client {
             mailbox: Mailbox::default(),
             expects_pushes: AtomicBool::new(false),
             tracking: TrackingMode::default(),
+            position: Position::default(),
             killed: AtomicBool::new(false),
             changed: Notify::new(),
         }

@@ -44,6 +44,10 @@ mod processes;
 mod pubsub;
 #[path = "cluster/quorum.rs"]
 mod quorum;
+#[path = "cluster/reads.rs"]
+mod reads;
+#[path = "cluster/retries.rs"]
+mod retries;
 #[path = "cluster/scripts.rs"]
 mod scripts;
 #[path = "cluster/settings.rs"]

@@ -57,9 +57,7 @@ fn item() -> log::Item {
         transaction: true,
         watches: vec![watch()],
         requests: vec![request()],
-        waiter: 0,
-        user: 0,
-        author: 0,
+        ..Default::default()
     }
 }
 
@@ -87,6 +85,8 @@ fn the_log() {
     check("log.Entry-room", log::Entry { lacks_room: true, ..Default::default() });
     check("log.Item-user", log::Item { user: 7, ..Default::default() });
     check("log.Item-author", log::Item { author: 7, ..Default::default() });
+    check("log.Item-session", log::Item { session: 7, sequence: 8, ..Default::default() });
+    check("log.Item-index", log::Item { wants_index: true, ..Default::default() });
     check("log.Item-waiter", log::Item { waiter: 7, ..Default::default() });
     check("log.Entry-steps", log::Entry { steps_max: 1_000_000_000, ..entry });
 }

@@ -22,7 +22,9 @@ prop_compose! {
         let watches = watches.into_iter().map(|(db, key, version)| log::Watch { db, key, version });
         let requests = requests.into_iter().map(|args| log::Request { args });
         let (watches, requests) = (watches.collect(), requests.collect());
-        log::Item { db, transaction, watches, requests, waiter: db.into(), user: 1, author: db.into() }
+        let (waiter, author, session, sequence) = (db.into(), db.into(), db.into(), db.into());
+        let (user, wants_index) = (1, transaction);
+        log::Item { db, transaction, watches, requests, waiter, user, author, session, sequence, wants_index }
     }
 }
 

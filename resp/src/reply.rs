@@ -140,6 +140,25 @@ impl Reply {
             }
     }
 
+    /// The reply to a write together with its log index, as the attribute `index`.
+    #[must_use]
+    pub fn with_index(self, index: u64) -> Self {
+        let attributes = vec![(Reply::simple("index"), Reply::count(index))];
+        Reply::Attribute { attributes, reply: Box::new(self) }
+    }
+
+    /// Takes [`Reply::with_index`] back.
+    #[inline]
+    pub fn split_index(self) -> (Self, Option<u64>) {
+        match self {
+            Reply::Attribute { attributes, reply } => match attributes[..] {
+                [(_, Reply::Integer(index))] => (*reply, index.try_into().ok()),
+                _ => (*reply, None),
+            },
+            reply => (reply, None),
+        }
+    }
+
     /// Whether this is a refusal.
     pub fn is_error(&self) -> bool {
         matches!(self, Reply::Error(_))

@@ -70,6 +70,14 @@ pub enum SessionVerb {
     ClientNoTouch(bool),
     /// This connection described as in the list.
     ClientInfo,
+    /// Choose the read level, by its words; without any, tell it.
+    ClientConsistency(Option<String>),
+    /// Go on in a new session.
+    OpenSession,
+    /// Go on in that session; 0 is none.
+    ClientSession(u64),
+    /// The number of the next write in its session.
+    ClientSequence(u64),
     /// Reads may be answered by a replica.
     ReadOnly,
     /// Reads are as strict as writes.
@@ -188,6 +196,8 @@ pub enum AdminVerb {
     Acl(AclVerb),
     /// Client-side caching.
     Tracking(TrackingVerb),
+    /// Where the connection is in the log.
+    Position(PositionVerb),
     /// Show the requests of all clients from now on.
     Monitor,
     /// For tests.
@@ -299,6 +309,21 @@ impl AdminVerb {
             other => other,
         }
     }
+}
+
+/// What concerns a connection and the log.
+#[derive(Debug, Clone, PartialEq)]
+pub enum PositionVerb {
+    /// A token for all that it has written and read.
+    Token,
+    /// Until this node has all that a token stands for.
+    WaitToken(Bytes),
+    /// Whether its writes tell their index.
+    ShowIndexes(bool),
+    /// That of the last one.
+    LastIndex,
+    /// Have the log open a session of that id.
+    OpenSession(u64),
 }
 
 /// `CLIENT LIST TYPE`.

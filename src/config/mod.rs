@@ -12,6 +12,7 @@
 pub mod address;
 pub mod check;
 mod clients;
+mod consistency;
 mod disk;
 mod events;
 pub mod files;
@@ -32,6 +33,7 @@ mod tests;
 pub mod value;
 
 pub use address::{Advertised, Binding};
+pub use consistency::Consistency;
 pub use disk::Disk;
 pub use events::EventClasses;
 pub use live::{Live, SetError, matching};

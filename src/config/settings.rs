@@ -3,13 +3,13 @@
 //! The file, the environment, the command line, `CONFIG GET/SET/REWRITE`, `conf/talus.toml` and
 //! `talus config show` are all read off these rows. Adding a setting = adding a row.
 
-use super::EventClasses;
 use super::portion::Portion;
 use super::save_points::SavePoints;
 use super::value::{
     Bytes, Channels, EvictionPolicy, Level, Listen, LogFormat, Millis, OutputLimits, Routing,
     Seconds, Value, Words,
 };
+use super::{Consistency, EventClasses};
 use std::fmt;
 
 /// One row of the table.
@@ -232,6 +232,9 @@ settings! {
         /// Which changes of keys are published to the subscribers at this node, whichever node
         /// made them, in Redis's letters: `KEA` is nearly all, empty is none.
         keyspace_events: EventClasses = "" .redis("notify-keyspace-events").live();
+        /// The read level of a new connection: linearizable, lease, session, `bounded MILLISECONDS` or
+        /// stale. Any but the first gives something up for speed; README says what.
+        read_consistency: Consistency = "linearizable" .live();
         /// Databases for SELECT. Equal on all nodes.
         databases: u32 = "16" .redis("databases").within(1, 16384);
         /// Password of the default user at this node, while ACL has given it none for all nodes;
@@ -293,7 +296,8 @@ settings! {
         /// An idle leader is heard from this often. Longer than the slowest fsync of a follower.
         heartbeat_ms: Millis = "100" .within(10, 60_000);
         /// A follower that hears nothing for `election_timeout_max_ms`, plus a random time between
-        /// both bounds, stands for election.
+        /// both bounds, stands for election. Reads at the level `lease` rely on it that no member has
+        /// less here than the leader.
         election_timeout_min_ms: Millis = "400" .within(50, 300_000);
         /// See `election_timeout_min_ms`.
         election_timeout_max_ms: Millis = "800" .within(100, 600_000);

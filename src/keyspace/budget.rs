@@ -9,7 +9,7 @@
 use std::time::{Duration, Instant};
 
 use proto::log::v1::Entry;
-use resp::ReplyError;
+use resp::{Reply, ReplyError};
 use storage::Steps;
 
 /// How many requests that use up their budget one entry may carry.
@@ -33,6 +33,14 @@ pub struct Budget {
     row_price: u64,
     spent: u64,
     hurry: Hurry,
+}
+
+const CROWDED_OUT: &str =
+    "BUSY too much was asked for at the same time; this request was not carried out";
+
+/// Whether a request was refused because others of its entry had taken too much.
+pub fn is_crowded_out(reply: &Reply) -> bool {
+    matches!(reply, Reply::Error(ReplyError::Raw(text)) if text == CROWDED_OUT)
 }
 
 /// Since when others wait, if they do. Then work that takes longer than a moment is cut short.
@@ -78,7 +86,7 @@ impl Budget {
                  limits.request_steps_max{rows}"
             )
         } else {
-            "BUSY too much was asked for at the same time; this request was not carried out".into()
+            CROWDED_OUT.into()
         })
     }
 

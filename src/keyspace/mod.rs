@@ -13,6 +13,7 @@
 
 mod broken;
 mod budget;
+mod client_sessions;
 pub mod level;
 mod observer;
 mod sessions;
@@ -34,7 +35,7 @@ use resp::{Protocol, Reply, ReplyError};
 use storage::{Options, PREFETCHED_MAX, Restrictions, Shared, Store, Txn, View};
 
 use crate::commands::acl::{Caller, Users};
-use crate::commands::{self, attempt, restrictions};
+use crate::commands::{self, SESSIONS_LEVEL, attempt, restrictions};
 use budget::{Budget, Hurry};
 pub use observer::{Attempt, Observer};
 use sessions::{Admission, Sessions};
@@ -341,14 +342,33 @@ impl Keyspace {
             txn.item(before + number as u64);
             txn.set_author(item.author);
             let first_change = txn.touched().changes().len();
-            let reply = apply_item(txn, item, &mut self.users, budget).map_err(fault)?;
+            let (reply, index) = self.apply_once(txn, item, budget)?;
             if let Some(origin) = batch.origin.filter(|_| item.waiter != 0) {
                 let changes = first_change..txn.touched().changes().len();
                 self.attempts.push(Attempt::new(origin, item, &reply, changes));
             }
-            replies.push(reply);
+            let tells_index = item.wants_index && txn.level() >= SESSIONS_LEVEL;
+            replies.push(if tells_index { reply.with_index(index) } else { reply });
         }
         Ok(replies)
+    }
+
+    /// The reply to an item, and the index at which it was applied: an earlier one if its client has sent it before.
+    #[inline]
+    fn apply_once(
+        &mut self,
+        txn: &mut Txn<'_>,
+        item: &Item,
+        budget: &mut Budget,
+    ) -> io::Result<(Reply, u64)> {
+        if item.session == 0 || txn.level() < SESSIONS_LEVEL {
+            let reply = apply_item(txn, item, &mut self.users, budget).map_err(fault)?;
+            return Ok((reply, txn.log_index()));
+        }
+        let user = self.users.by_revision(item.user).map_or(users::SERVER, |user| user.id);
+        let apply =
+            |txn: &mut Txn<'_>| apply_item(txn, item, &mut self.users, budget).map_err(fault);
+        client_sessions::apply(txn, user, item, apply)
     }
 }
 

@@ -45,7 +45,8 @@ pub fn is_outdated(reply: &Reply) -> bool {
 
 /// Whether an item was checked by the rules that hold now, or needs no check.
 pub(super) fn admit(users: &Users, item: &Item) -> bool {
-    users.by_revision(item.user).is_some() || item.user == SERVER || item.requests.is_empty()
+    let is_nobodys = || item.requests.is_empty() && item.session == 0;
+    users.by_revision(item.user).is_some() || item.user == SERVER || is_nobodys()
 }
 
 /// The arguments of an item that changes users.

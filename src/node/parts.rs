@@ -366,6 +366,8 @@ impl Parts {
             Err(reason) => crate::fault::fatal(&reason),
         }
         self.observers.replaced();
+        // Their indexes are of another log.
+        server.clients.all().iter().for_each(|client| client.position.forget());
     }
 
     /// Ends a replica's part in its cluster; its files can be moved then.

@@ -84,6 +84,7 @@ impl Connection {
             requests: vec![Request { args: query.request }],
             user,
             author,
+            wants_index: self.session.wants_index(),
             ..leave.clone()
         }];
         // What is there already is for those who came before.
@@ -93,11 +94,11 @@ impl Connection {
             sleeper.place.has_asked();
             let mut replies = answer.await;
             server.recheck_writes(&self.client, &attempt, &mut replies).await;
-            let reply = replies.swap_remove(0);
+            let reply = self.client.position.note(replies.swap_remove(0));
             if reply.is_error() {
                 break Ok(reply);
             } else if !commands::is_nothing(&reply) {
-                return Ok(reply);
+                return Ok(self.client.position.show(reply));
             }
             if let Some(ended) = self.sleep(server, &mut sleeper, true).await.transpose() {
                 break ended;
@@ -210,7 +211,7 @@ async fn entries(
     }
     server.observers.tracking.remember(client, || wait.keys.iter().collect()).await;
     let answer = |view: &mut View<'_>| reads::answer_one(view, query, 0);
-    Looks::new(replica).until_told(query.db, Vec::new, answer).await
+    Looks::new(replica).until_told(query.db, query.consistency, Vec::new, answer).await
 }
 
 /// Whether XREAD would find something. `$` becomes the id that it stands for now. Only the first time it is an

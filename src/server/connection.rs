@@ -445,8 +445,9 @@ impl Connection {
         self.server.telemetry.write.total.record(took);
         self.pace.note(writes.words, took);
         let each = took / replies.len().max(1) as u32;
-        for (reply, command) in replies.iter().zip(&writes.commands) {
-            self.wire.reply(reply, protocol);
+        for (reply, command) in replies.into_iter().zip(&writes.commands) {
+            let reply = self.client.position.show(self.client.position.note(reply));
+            self.wire.reply(&reply, protocol);
             if reply.is_error() {
                 self.server.telemetry.failed(command.id);
             }
@@ -456,7 +457,7 @@ impl Connection {
         self.account_run(commands, each, |at| writes.items.get(at).and_then(words));
     }
 
-    /// Hands writes over to the log, and waits for their replies.
+    /// Hands writes over to the log, and waits for their replies, which the client's position is yet to note.
     pub(super) async fn write(&mut self, items: &[Item]) -> Vec<Reply> {
         let replica = self.server.replica.load_full();
         let mut replies = replica.write(items).await;

@@ -55,8 +55,10 @@ impl Connection {
             Some(item) if exec.writes => self.write_transaction(item).await,
             Some(item) => {
                 let replica = self.server.replica.load_full();
-                let recheck = |reply| self.server.recheck_item(&self.client, item).map(|_| reply);
-                match reads::transaction(&self.server, &replica, item, self.client.touches())
+                let Self { server, client, .. } = self;
+                let recheck =
+                    |reply| server.recheck_item(client, item, exec.consistency).map(|_| reply);
+                match reads::transaction(server, &replica, client, item, exec.consistency)
                     .await
                     .and_then(recheck)
                 {
@@ -84,14 +86,18 @@ impl Connection {
                 self.server.telemetry.failed(command.id);
             }
         }
-        self.reply_at_length(Reply::Array(replies)).await
+        let reply = Reply::Array(replies);
+        let has_written = exec.writes && exec.item.is_some();
+        self.reply_at_length(if has_written { self.client.position.show(reply) } else { reply })
+            .await
     }
 
     async fn write_transaction(&mut self, item: &Item) -> Reply {
         if Mutant::TransactionAsTwoEntries.is_on() {
             return self.write_halves(item).await;
         }
-        self.write(std::slice::from_ref(item)).await.pop().unwrap_or(Reply::NullArray)
+        let reply = self.write(std::slice::from_ref(item)).await.swap_remove(0);
+        self.client.position.note(reply)
     }
 
     /// What [`Mutant::TransactionAsTwoEntries`] does.
@@ -171,7 +177,7 @@ impl Connection {
             }
             Ok(())
         };
-        let relayed = long_reads::relay(server, replica, "exec", wire, answer);
+        let relayed = long_reads::relay(server, replica, exec.consistency, "exec", wire, answer);
         let (answered, ()) = tokio::try_join!(relayed, own_part)?;
         self.account_exec(exec, self.wire.took(begun));
         if let Err(error) = answered {
@@ -320,6 +326,7 @@ fn give_one(view: &mut View<'_>, request: &[Bytes], out: &mut ReplyWriter<'_>) -
 fn elements(reply: &Reply) -> usize {
     match reply {
         Reply::Array(replies) => replies.len() + replies.iter().map(len).sum::<usize>(),
+        Reply::Attribute { reply, .. } => elements(reply),
         other => len(other),
     }
 }

@@ -18,6 +18,7 @@ use super::reads::refusal;
 use super::wire::Wire;
 use super::{Replica, Server};
 use crate::commands;
+use crate::config::Consistency;
 
 /// Pieces of a reply that are ready while the client takes one and another one is made.
 const PIECES_WAITING_MAX: usize = 2;
@@ -70,13 +71,14 @@ impl Outlet<'_> {
 pub async fn relay(
     server: &Arc<Server>,
     replica: &Replica,
+    consistency: Consistency,
     what: &str,
     wire: &mut Wire,
     give: impl FnOnce(&mut View<'_>, &mut Outlet<'_>) -> Result<(), ReplyError> + Send + 'static,
 ) -> io::Result<Result<(), ReplyError>> {
     let (pieces, made) = mpsc::channel(PIECES_WAITING_MAX);
     let give = move |view: &mut View<'_>, turn: &mut Turn| give(view, &mut Outlet { pieces, turn });
-    let given = async { Ok(on_snapshot(server, replica, what, give).await) };
+    let given = async { Ok(on_snapshot(server, replica, consistency, what, give).await) };
     let (given, ()) = tokio::try_join!(given, wire.relay(made))?;
     Ok(given)
 }
@@ -88,16 +90,17 @@ pub async fn relay(
 pub async fn on_snapshot<T: Send + 'static>(
     server: &Arc<Server>,
     replica: &Replica,
+    consistency: Consistency,
     what: &str,
     read: impl FnOnce(&mut View<'_>, &mut Turn) -> Result<T, ReplyError> + Send + 'static,
 ) -> Result<T, ReplyError> {
     server.telemetry.counters.long_reads.increment();
     let store = replica.current.load_full();
-    // What time keys have left is counted from here. No key is due by it any more when they are read.
+    // What time keys have left is counted from here. If time is pushed, no key is due by it when they are read.
     let clock = replica.router.now_ms();
     // Now rather than when a key turns out to be due, for then all would be read again.
     let next = store.next_deadline().unwrap_or_else(|fault| crate::fault::fatal(&fault));
-    if next.is_some_and(|deadline| deadline <= clock) {
+    if consistency.pushes_time() && next.is_some_and(|deadline| deadline <= clock) {
         push_time(replica).await?;
     }
     let drained = drain(Arc::clone(&store)).await;

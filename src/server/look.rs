@@ -13,6 +13,7 @@ use storage::{RowInFile, View};
 
 use super::Replica;
 use super::reads::barrier;
+use crate::config::Consistency;
 
 /// By log time alone, whatever the clock says.
 pub const LOG_TIME: u64 = 0;
@@ -36,11 +37,11 @@ pub enum Next {
 
 impl Next {
     /// What a view still needs to answer what it was just asked.
-    pub fn after(view: &View<'_>) -> Self {
+    pub fn after(view: &View<'_>, consistency: Consistency) -> Self {
         match view.steps().left() {
             Some(row) => Self::Row(row),
             None if view.steps().is_cut_short() => Self::Long,
-            None if view.needs_time() => Self::Time,
+            None if view.needs_time() && consistency.pushes_time() => Self::Time,
             None => Self::Look,
         }
     }
@@ -108,11 +109,12 @@ impl<'a> Looks<'a> {
     pub async fn until_told<T>(
         mut self,
         db: u32,
+        consistency: Consistency,
         keys: impl Fn() -> Vec<Bytes>,
         read: impl Fn(&mut View<'_>) -> T,
     ) -> Result<Option<T>, ReplyError> {
         loop {
-            let (told, next) = self.look(db, |view| (read(view), Next::after(view)));
+            let (told, next) = self.look(db, |view| (read(view), Next::after(view, consistency)));
             if next == Next::Look {
                 return Ok(Some(told));
             }

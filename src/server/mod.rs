@@ -6,7 +6,8 @@
 //!
 //! Invariants
 //! * Replies leave in the order of the requests.
-//! * A write's reply leaves after it was applied; a read's after a barrier begun after it arrived.
+//! * A write's reply leaves after it was applied; a read's after a barrier begun after it arrived,
+//!   unless its connection has chosen a level that asks for less (`consistency`).
 //! * What connections hold is bounded, for all of them together (`budget`).
 
 mod access;
@@ -16,6 +17,7 @@ mod barred;
 mod blocking;
 mod budget;
 mod connection;
+mod consistency;
 mod control;
 mod events;
 mod exec;
@@ -54,8 +56,8 @@ use crate::clients::{Client, Clients};
 use crate::clock::now;
 use crate::commands::acl::{Context, Credentials, DEFAULT_USER, Denial, User, Users};
 use crate::commands::{Command, scripting};
-use crate::config::Live;
 use crate::config::value::Routing;
+use crate::config::{Consistency, Live};
 use crate::session::{Door, Gatekeeper};
 use crate::telemetry::Metrics;
 use crate::threads::Threads;
@@ -255,6 +257,10 @@ impl Gatekeeper for Server {
 
     fn level(&self) -> u32 {
         self.replica.load().level()
+    }
+
+    fn consistency(&self) -> Consistency {
+        self.config.now().server.read_consistency
     }
 
     fn busy(&self) -> Option<ReplyError> {

@@ -1,11 +1,11 @@
-//! Linearizable reads: a barrier, then a look at the state.
+//! Reads: a barrier, or what their level takes instead ([`super::consistency`]), then a look at the state.
 //!
 //! A run of queries is answered in looks of some microseconds ([`super::look`]), and what would take longer
 //! begins again on a snapshot, elsewhere ([`super::long_reads`]).
 //!
 //! Whether a key has expired is decided by log time. A read that meets a key which is due by the
 //! clock, but not yet by log time, first has log time pushed forward: so a key that was reported
-//! gone never comes back, on any node.
+//! gone never comes back, on any node. A stale read goes by log time as it finds it.
 
 use std::io;
 use std::ops::ControlFlow;
@@ -18,6 +18,7 @@ use raft::ReadError;
 use resp::{Protocol, Reply, ReplyError, ReplyWriter};
 use storage::{Lookups, Misses, PREFETCHED_MAX, View};
 
+use super::consistency::catch_up;
 use super::events::{publish_misses, wants_misses};
 use super::long_reads::{self, Outlet};
 use super::look::{self, LOG_TIME, Looks, Next, push_time};
@@ -25,9 +26,10 @@ use super::monitor::report_calls;
 use super::script_reads::{self, Logged};
 use super::tracking::cached_keys;
 use super::wire::Wire;
-use super::{Replica, Server};
+use super::{Client, Replica, Server};
 use crate::commands::acl::Caller;
 use crate::commands::{self, Handler};
+use crate::config::Consistency;
 use crate::keyspace;
 use crate::session::Query;
 
@@ -36,8 +38,8 @@ const LOOK_STEPS: u64 = 20_000;
 /// So many rows are fetched together.
 const FETCHED_MAX: usize = 256;
 
-/// Answers queries in their order, all behind one barrier, on a connection. Returns how long that took,
-/// less what the client took to read.
+/// Answers queries in their order, all of one level and behind one barrier, on a connection. Returns how long
+/// that took, less what the client took to read.
 ///
 /// # Errors
 /// When the connection broke, or replies were not taken.
@@ -49,12 +51,15 @@ pub async fn run(
 ) -> io::Result<Duration> {
     let replica = server.replica.load_full();
     let begun = wire.begin();
-    let confirmed = barrier(&replica).await;
+    let consistency = queries[0].consistency;
+    let confirmed = catch_up(&replica, wire.client(), consistency).await;
     let confirmed_after = wire.took(begun);
     server.telemetry.read.barrier.record(confirmed_after);
     let mut reading = Reading { server, replica, protocol, wire };
     match confirmed {
-        Ok(()) if server.confirm(reading.wire.client()) => reading.answer(queries).await?,
+        Ok(()) if server.confirm(reading.wire.client(), consistency) => {
+            reading.answer(queries).await?
+        }
         Ok(()) => Box::pin(reading.answer_if_allowed(queries)).await?,
         Err(error) => reading.refuse(queries, error).await?,
     }
@@ -154,7 +159,7 @@ impl Reading<'_> {
     /// Users have changed since the queries were checked.
     async fn answer_if_allowed(&mut self, queries: &[Query]) -> io::Result<()> {
         for query in queries {
-            match self.server.recheck(self.wire.client(), &query.request) {
+            match self.server.recheck_read(self.wire.client(), &query.request, query.consistency) {
                 Ok(user) => {
                     self.answer(&[Query { caller: Caller::of(&user), ..query.clone() }]).await?
                 }
@@ -232,7 +237,9 @@ impl Reading<'_> {
             given
         };
         let (replica, name) = (&self.replica, query.command.name);
-        match long_reads::relay(self.server, replica, name, self.wire, give).await? {
+        match long_reads::relay(self.server, replica, query.consistency, name, self.wire, give)
+            .await?
+        {
             Ok(()) => Ok(()),
             Err(error) => self.give(query, &error.into()).await,
         }
@@ -257,18 +264,19 @@ fn keys_to_fetch<'r>(requests: impl Iterator<Item = &'r [Bytes]>) -> Vec<Bytes> 
 pub async fn transaction(
     server: &Server,
     replica: &Replica,
+    client: &Client,
     item: &Item,
-    touches: bool,
+    consistency: Consistency,
 ) -> Result<Option<(Reply, Option<Misses>)>, ReplyError> {
-    barrier(replica).await?;
+    catch_up(replica, client, consistency).await?;
     let keys = || keys_to_fetch(item.requests.iter().map(|request| &request.args[..]));
     let answer = |view: &mut View<'_>| {
-        view.count_uses(touches);
+        view.count_uses(client.touches());
         view.keep_misses(wants_misses(server));
         let answer = keyspace::read_transaction(view, item, rand::random());
         (answer.unwrap_or_else(|error| reply_of(view, error)), view.take_misses())
     };
-    Looks::new(replica).until_told(item.db, keys, answer).await
+    Looks::new(replica).until_told(item.db, consistency, keys, answer).await
 }
 
 /// The versions of keys, for WATCH.
@@ -295,7 +303,9 @@ pub async fn of_key<T>(
     db: u32,
     read: impl Fn(&View<'_>) -> T,
 ) -> Result<T, ReplyError> {
-    if let Some(told) = Looks::new(replica).until_told(db, Vec::new, |view| read(view)).await? {
+    let look = |view: &mut View<'_>| read(view);
+    let told = Looks::new(replica).until_told(db, Consistency::Linearizable, Vec::new, look);
+    if let Some(told) = told.await? {
         return Ok(told);
     }
     push_time(replica).await?;
@@ -317,7 +327,8 @@ pub async fn barrier(replica: &Replica) -> Result<(), ReplyError> {
     }
 }
 
-fn unreadable(error: &ReadError) -> ReplyError {
+/// What a client hears of a read that was not answered.
+pub fn unreadable(error: &ReadError) -> ReplyError {
     ReplyError::Raw(format!("CLUSTERDOWN cannot read: {error}"))
 }
 
@@ -345,7 +356,7 @@ fn look(server: &Server, looks: &mut Looks<'_>, queries: &[Query], protocol: Pro
                 Handler::Read { gives_faster: true, .. } => encode_one(view, query, protocol),
                 _ => Answer::Reply(answer_one(view, query, seed)),
             };
-            then = Next::after(view);
+            then = Next::after(view, query.consistency);
             if then != Next::Look {
                 break;
             }

@@ -7,6 +7,7 @@ use storage::View;
 use super::reads::{of_key, refusal};
 use super::{Client, Replica, Server};
 use crate::commands::scripting::{LogNeed, log_need};
+use crate::config::Consistency;
 use crate::session::Query;
 
 /// What the log has done for a query. This node may not have applied that yet.
@@ -31,6 +32,8 @@ pub async fn log(
     let need = |view: &View<'_>| log_need(view, query.command, &query.request);
     match of_key(replica, query.db, need).await?.map_err(refusal)? {
         None => Ok(Logged::Nothing),
+        // It must do without a quorum, and compiles the source for itself.
+        Some(LogNeed::Keep(_)) if query.consistency == Consistency::Stale => Ok(Logged::Nothing),
         Some(LogNeed::Keep(request)) => {
             replica.carry_out(request).await;
             Ok(Logged::Source)
@@ -46,10 +49,11 @@ async fn call(
     query: &Query,
 ) -> Result<Reply, ReplyError> {
     server.pause.hold(true).await;
-    let (user, author) = (server.recheck(client, &query.request)?.revision, query.author);
+    let user = server.recheck_read(client, &query.request, query.consistency)?;
+    let (user, author) = (user.revision, query.author);
     let requests = vec![Request { args: query.request.clone() }];
     let items = [Item { db: query.db, requests, user, author, ..Item::default() }];
     let mut replies = replica.write(&items).await;
     server.recheck_writes(client, &items, &mut replies).await;
-    Ok(replies.swap_remove(0))
+    Ok(client.position.note(replies.swap_remove(0)))
 }

@@ -6,6 +6,7 @@
 //! the cluster.
 
 mod door;
+mod numbering;
 mod transaction;
 mod user;
 mod verbs;
@@ -22,8 +23,10 @@ use crate::clock::now;
 use crate::commands::acl::{Caller, Context, Credentials, Denial, User, Users};
 use crate::commands::verbs::{AdminVerb, Subscription};
 use crate::commands::{Args, Command, Handler, Wait, restrictions};
+use crate::config::Consistency;
 
 pub use door::Door;
+use numbering::Numbering;
 use transaction::Transaction;
 pub use transaction::{Exec, LocalStep};
 
@@ -70,6 +73,8 @@ pub struct Query {
     pub caller: Option<Arc<Caller>>,
     /// As [`Item::author`].
     pub author: u64,
+    /// How new the state must be.
+    pub consistency: Consistency,
 }
 
 /// What a request takes in memory.
@@ -99,6 +104,8 @@ pub trait Gatekeeper {
     fn leader_elsewhere(&self) -> Option<String>;
     /// The feature level that the log has reached here.
     fn level(&self) -> u32;
+    /// The read level of a connection that has chosen none.
+    fn consistency(&self) -> Consistency;
     /// See [`crate::commands::scripting::is_query`].
     fn is_query(&self, command: &Command, request: &[Bytes]) -> bool;
 }
@@ -116,6 +123,8 @@ pub struct Session {
     authenticated: bool,
     transaction: Option<Transaction>,
     watches: Vec<Watch>,
+    consistency: Consistency,
+    numbering: Numbering,
     /// No reply is sent.
     is_silent: bool,
     /// So many replies more are left out.
@@ -161,6 +170,8 @@ impl Session {
             authenticated: false,
             transaction: None,
             watches: Vec::new(),
+            consistency: gate.consistency(),
+            numbering: Numbering::default(),
             is_silent: false,
             skips_left: 0,
             finished: None,
@@ -298,7 +309,10 @@ impl Session {
         let args = &mut Args::new(command, &request);
         let planned = match command.handler {
             _ if let Some(wait) = command.wait_of(&request) => {
-                Ok(Plan::Block(self.query(command, request.clone()), wait))
+                match command.is_write() && self.numbering.is_on() {
+                    true => Err(numbering::cannot_block()),
+                    false => Ok(Plan::Block(self.query(command, request.clone()), wait)),
+                }
             }
             Handler::Local(answer) if command.is_for_subscribers() && self.is_listening() => {
                 answer(args).map(pong)
@@ -307,14 +321,18 @@ impl Session {
             Handler::Read { .. } | Handler::Sample { .. } => {
                 return Ok(Plan::Read(self.query(command, request)));
             }
-            _ if command.is_script() && gate.is_query(command, &request) => {
+            // One that is taken for a read may turn out to write, and would have no number then.
+            _ if command.is_script()
+                && !(command.is_write() && self.numbering.is_on())
+                && gate.is_query(command, &request) =>
+            {
                 return Ok(Plan::Read(self.query(command, request)));
             }
             Handler::Write { .. } if args.rounding_steps() > CHECK_STEPS_MAX => {
-                return Ok(Plan::Write(command, self.item(command, request)));
+                return self.write(command, request);
             }
             Handler::Write { check, .. } => match check(args) {
-                Ok(()) => return Ok(Plan::Write(command, self.item(command, request))),
+                Ok(()) => return self.write(command, request),
                 Err(error) => Err(error),
             },
             Handler::Session(verb) => verb.parse(args).and_then(|verb| self.carry_out(verb, gate)),
@@ -339,13 +357,15 @@ impl Session {
     fn query(&self, command: &'static Command, request: Request) -> Query {
         let caller = if command.is_script() { Caller::of(&self.user) } else { None };
         let author = self.author(command.is_script());
-        Query { command, request, db: self.db, touches: self.client.touches(), caller, author }
+        let (db, touches, consistency) = (self.db, self.client.touches(), self.consistency);
+        Query { command, request, db, touches, caller, author, consistency }
     }
 
-    fn item(&self, command: &Command, request: Request) -> Item {
+    fn write(&mut self, command: &'static Command, request: Request) -> Result<Plan, ReplyError> {
         let requests = vec![LogRequest { args: request }];
         let (user, author) = (self.user.revision, self.author(command.is_script()));
-        Item { db: self.db, requests, user, author, ..Item::default() }
+        let item = self.number(Item { db: self.db, requests, user, author, ..Item::default() })?;
+        Ok(Plan::Write(command, item))
     }
 
     fn author(&self, runs_script: bool) -> u64 {

@@ -10,6 +10,7 @@ use resp::{Reply, ReplyError, Request};
 
 use super::{Plan, Session, bytes_of};
 use crate::commands::{Command, Handler, KeyFlags, selects};
+use crate::config::Consistency;
 
 /// Requests queued since MULTI.
 #[derive(Debug, Default)]
@@ -44,6 +45,8 @@ pub struct Exec {
     pub locals: Vec<LocalStep>,
     /// The database selected at its end.
     pub db_after: u32,
+    /// How new the state must be, if it does not go through the log.
+    pub consistency: Consistency,
 }
 
 impl Transaction {
@@ -128,7 +131,11 @@ impl Session {
         let commands = transaction.queue.iter().map(|(command, _)| *command).collect();
         let writes = transaction.queue.iter().any(|(command, _)| command.is_write());
         let db_after = self.db;
-        let mut exec = Exec { commands, item: None, writes, locals: Vec::new(), db_after };
+        // Only the latest state tells whether a watched key has changed.
+        let consistency =
+            if watches.is_empty() { self.consistency } else { Consistency::Linearizable };
+        let mut exec =
+            Exec { commands, item: None, writes, locals: Vec::new(), db_after, consistency };
         let mut requests = Vec::new();
         for (at, (command, request)) in transaction.queue.into_iter().enumerate() {
             // The user may have lost a permission since. Then the node answers, with a refusal.
@@ -144,8 +151,9 @@ impl Session {
         if !requests.is_empty() || !watches.is_empty() {
             let author = self.author(exec.commands.iter().any(|command| command.is_script()));
             let (db, user) = (self.db, self.user.revision);
-            exec.item =
-                Some(Item { db, transaction: true, watches, requests, waiter: 0, user, author });
+            let item =
+                Item { db, transaction: true, watches, requests, user, author, ..Item::default() };
+            exec.item = Some(if writes { self.number(item)? } else { item });
         }
         Ok(Plan::Exec(exec))
     }

@@ -3,9 +3,11 @@
 use bytes::Bytes;
 use resp::{Protocol, Reply, ReplyError};
 
-use super::{Gatekeeper, Plan, Session};
+use super::{Gatekeeper, Numbering, Plan, Session};
 use crate::commands::REDIS_VERSION;
 use crate::commands::verbs::{ReplyMode, SessionVerb};
+use crate::config::Consistency;
+use crate::config::value::Value;
 
 impl Session {
     /// Carries out a request that concerns the connection alone.
@@ -38,8 +40,22 @@ impl Session {
             Verb::ClientSetInfo { fact, value } => self.client.set_info(fact, &value)?,
             Verb::ClientNoEvict(_) => {}
             Verb::ClientNoTouch(no_touch) => self.client.set_no_touch(no_touch),
-            Verb::ReadOnly => self.reads_at_replicas = true,
-            Verb::ReadWrite => self.reads_at_replicas = false,
+            Verb::ClientConsistency(None) => {
+                return Ok(reply(Reply::bulk(self.consistency.text())));
+            }
+            Verb::ClientConsistency(Some(words)) => {
+                let refusal = |why| ReplyError::Raw(format!("ERR {why}"));
+                self.consistency = words.parse().map_err(refusal)?;
+            }
+            Verb::OpenSession => return Ok(self.numbering.open()),
+            Verb::ClientSession(id) => self.numbering = Numbering::of(id),
+            Verb::ClientSequence(number) => self.numbering.announce(number)?,
+            Verb::ReadOnly => {
+                (self.reads_at_replicas, self.consistency) = (true, Consistency::Session)
+            }
+            Verb::ReadWrite => {
+                (self.reads_at_replicas, self.consistency) = (false, gate.consistency())
+            }
             // No slot is ever on its way to another shard.
             Verb::Asking => {}
         }
@@ -72,6 +88,9 @@ impl Session {
         self.watches.clear();
         self.db = 0;
         self.reads_at_replicas = false;
+        (self.consistency, self.numbering) = (gate.consistency(), Numbering::default());
+        self.client.position.forget();
+        self.client.position.set_shown(false);
         let spoken = std::mem::replace(&mut self.protocol, Protocol::Resp2);
         self.send_replies();
         self.log_out(gate);

@@ -99,10 +99,14 @@ fn who_holds_the_level_up_is_shown() {
     upgrade(&mut cluster, |cluster, upgraded| {
         let text = cluster.nodes[0].cli(&["status"]).1;
         if upgraded == 0 {
-            let is_shown = text.contains("· feature level 1") && !text.contains("held up");
+            let is_shown = text.contains(&format!("· feature level {FEATURE_LEVEL}"))
+                && !text.contains("held up");
             return assert!(is_shown, "{text}");
         }
-        assert!(text.contains(&format!("feature level 1, held up by node {second}")), "{text}");
+        assert!(
+            text.contains(&format!("feature level {FEATURE_LEVEL}, held up by node {second}")),
+            "{text}"
+        );
         let view = cluster.nodes[1].get("/v1/cluster");
         assert_eq!(view["level"], FEATURE_LEVEL);
         assert_eq!(view["level_held_up_by"], serde_json::json!([second]));

@@ -85,8 +85,8 @@ const FOREIGN: &[(&str, IsMeant)] = &[
     ("scan", |request| request.iter().any(|word| word == "x")),
     // Redis counts only under a policy that evicts by frequency.
     ("object|freq", |_| true),
-    // Pika's.
-    ("set", |request| request.iter().any(|word| word == "VX")),
+    // Pika's, and our own.
+    ("set", |request| request.iter().any(|word| word == "VX" || word == "IFGT" || word == "IFGE")),
     // Elements of equal weight, or of none, may come in any order.
     ("sort", is_sorted_by_others),
     ("sort_ro", is_sorted_by_others),

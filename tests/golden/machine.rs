@@ -21,7 +21,8 @@ use storage::{Options, Shared, View};
 use talus::clients::{Client, Clients};
 use talus::commands::acl::{Context, Credentials, Denial, User, Users};
 use talus::commands::{self, FEATURE_LEVEL, Group, Handler, resolve};
-use talus::keyspace::{BatchOutcome, Home, Keyspace};
+use talus::config::Consistency;
+use talus::keyspace::{BatchOutcome, Home, Keyspace, level};
 use talus::session::{Door, Exec, Gatekeeper, Plan, Query, Session};
 use tempfile::TempDir;
 
@@ -102,12 +103,10 @@ impl Core {
         let dir = tempfile::tempdir().unwrap();
         let shared = Shared::new(MEMORY_BYTES);
         let home = Home::new(dir.path().to_owned(), Options::default(), shared);
-        Self {
-            keyspace: Keyspace::open(home).unwrap(),
-            index: 0,
-            now_ms: Machine::BEGIN_MS,
-            _dir: dir,
-        }
+        let mut keyspace = Keyspace::open(home).unwrap();
+        let rise = Committed { index: 1, term: 1, command: Some(level::entry(FEATURE_LEVEL)) };
+        keyspace.apply(&[rise], &|_| Bytes::new()).unwrap();
+        Self { keyspace, index: 1, now_ms: Machine::BEGIN_MS, _dir: dir }
     }
 
     fn apply(&mut self, items: Vec<Item>) -> Vec<Reply> {
@@ -126,7 +125,7 @@ impl Core {
     }
 
     fn write(&mut self, item: Item) -> Reply {
-        self.apply(vec![item]).pop().expect("one item has one reply")
+        self.apply(vec![item]).pop().expect("one item has one reply").split_index().0
     }
 
     fn read(&self, query: &Query) -> Reply {
@@ -198,6 +197,10 @@ impl Gatekeeper for OpenDoor {
 
     fn level(&self) -> u32 {
         FEATURE_LEVEL
+    }
+
+    fn consistency(&self) -> Consistency {
+        Consistency::default()
     }
 
     fn busy(&self) -> Option<resp::ReplyError> {

@@ -8,7 +8,18 @@ use super::v1::Item;
 /// Writes an item as a field of `Batch`. Nearly all are one request and nothing else, and for those the generated
 /// code takes longer than to read them from the client: it measures each word three times, and clones it.
 pub fn put_item(item: &Item, out: &mut BytesMut) {
-    let Item { db, transaction: false, watches, requests, waiter: 0, author: 0, user } = item
+    let Item {
+        db,
+        transaction: false,
+        watches,
+        requests,
+        waiter: 0,
+        author: 0,
+        user,
+        session: 0,
+        sequence: 0,
+        wants_index: false,
+    } = item
     else {
         return message::encode(2, item, out);
     };

@@ -138,7 +138,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
             .any_time()
             .fast()
             .category(Category::Connection)
-            .docs("3.0.0", "O(1)", "Lets replicas answer reads, however late they are.", ""),
+            .docs("3.0.0", "O(1)", "Lets replicas answer reads, at the level session.", ""),
         Command::session("readwrite", exactly(1), |_| Ok(SessionVerb::ReadWrite))
             .any_time()
             .fast()

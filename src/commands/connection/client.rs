@@ -2,6 +2,7 @@
 
 use resp::{ReplyError, number};
 
+use super::consistency;
 use super::hello::{client_name, is_printable};
 use super::tracking::{self, TrackingVerb};
 use crate::commands::command::{Command, at_least, exactly};
@@ -9,14 +10,17 @@ use crate::commands::errors::refuse;
 use crate::commands::hints::Group;
 use crate::commands::introspection::Help;
 use crate::commands::verbs::{
-    AdminVerb, ClientFact, ClientKill, ClientType, KillFilters, ReplyMode, SessionVerb,
+    AdminVerb, ClientFact, ClientKill, ClientType, KillFilters, PositionVerb, ReplyMode,
+    SessionVerb,
 };
-use crate::commands::{Args, Result};
+use crate::commands::{Args, Result, SESSIONS_LEVEL};
 
 const LIST_SYNTAX: &str = "[TYPE {NORMAL | MASTER | REPLICA | PUBSUB}] [ID {client-id:integer}...]";
 const KILL_SYNTAX: &str = "{ip:port | {ID client-id:integer | \
      TYPE {NORMAL | MASTER | SLAVE | REPLICA | PUBSUB} | USER username | ADDR address | \
      LADDR address | SKIPME {YES | NO}}...}";
+/// The version of Talus, for what Redis does not have.
+const SINCE_TALUS: &str = "0.1.0";
 const N_CLIENTS: &str = "O(N) where N is the number of connections";
 
 pub(super) static TABLE: &[Command] = &Command::family(
@@ -28,6 +32,14 @@ pub(super) static TABLE: &[Command] = &Command::family(
             "Says whether what the next request reads is cached.",
             "{YES | NO}",
         ),
+        own("client|consistency", at_least(2), consistency::consistency)
+            .since_level(SESSIONS_LEVEL)
+            .docs(
+                SINCE_TALUS,
+                "O(1)",
+                "Chooses or returns the read level of the connection.",
+                "[LINEARIZABLE | LEASE | SESSION | BOUNDED milliseconds:integer | STALE]",
+            ),
         own("client|getname", exactly(2), |_| Ok(SessionVerb::ClientGetName)).docs(
             "2.6.9",
             "O(1)",
@@ -59,6 +71,12 @@ pub(super) static TABLE: &[Command] = &Command::family(
             "Closes connections.",
             KILL_SYNTAX,
         ),
+        position("client|lastindex", at_least(2), consistency::last_index).docs(
+            SINCE_TALUS,
+            "O(1)",
+            "Has writes tell their log index, or returns that of the last one.",
+            "[ON | OFF]",
+        ),
         others("client|list", at_least(2), list).tips(&["nondeterministic_output"]).docs(
             "2.4.0",
             N_CLIENTS,
@@ -86,6 +104,19 @@ pub(super) static TABLE: &[Command] = &Command::family(
             "Chooses which replies are sent.",
             "{ON | OFF | SKIP}",
         ),
+        own("client|seq", exactly(3), consistency::sequence)
+            .no_multi()
+            .since_level(SESSIONS_LEVEL)
+            .docs(SINCE_TALUS, "O(1)", "Numbers the next write of a session.", "number:integer"),
+        own("client|session", exactly(3), consistency::session)
+            .no_multi()
+            .since_level(SESSIONS_LEVEL)
+            .docs(
+                SINCE_TALUS,
+                "O(1)",
+                "Opens, leaves or resumes a session, whose writes are applied once.",
+                "{NEW | NONE | id}",
+            ),
         own("client|setinfo", exactly(4), set_info).docs(
             "7.2.0",
             "O(1)",
@@ -96,6 +127,13 @@ pub(super) static TABLE: &[Command] = &Command::family(
             Ok(SessionVerb::ClientSetName(client_name(args)?))
         })
         .docs("2.6.9", "O(1)", "Names the connection.", "connection-name"),
+        position("client|token", exactly(2), |_| Ok(AdminVerb::Position(PositionVerb::Token)))
+            .docs(
+                SINCE_TALUS,
+                "O(1)",
+                "Returns a token for all that the connection has written and read.",
+                "",
+            ),
         cache("client|tracking", at_least(3), tracking::tracking).docs(
             "6.0.0",
             "O(N^2) where N is the number of prefixes",
@@ -116,6 +154,15 @@ pub(super) static TABLE: &[Command] = &Command::family(
             "Lets requests pass again.",
             "",
         ),
+        position("client|waittoken", exactly(3), |args| {
+            Ok(AdminVerb::Position(PositionVerb::WaitToken(args.bytes()?)))
+        })
+        .docs(
+            SINCE_TALUS,
+            "O(1)",
+            "Waits until this node has what a token stands for.",
+            "token",
+        ),
     ],
 );
 
@@ -135,6 +182,15 @@ const fn cache(
     parse: fn(&mut Args<'_>) -> Result<AdminVerb, ReplyError>,
 ) -> Command {
     Command::admin(name, arity, parse).no_script().any_time()
+}
+
+/// A subcommand about where this connection is in the log.
+const fn position(
+    name: &'static str,
+    arity: crate::commands::Arity,
+    parse: fn(&mut Args<'_>) -> Result<AdminVerb, ReplyError>,
+) -> Command {
+    Command::admin(name, arity, parse).no_script().any_time().since_level(SESSIONS_LEVEL)
 }
 
 /// A subcommand about other connections.

@@ -8,6 +8,7 @@ use super::verbs::SessionVerb;
 use super::{Args, Result};
 
 mod client;
+mod consistency;
 mod hello;
 pub(super) mod tracking;
 

@@ -32,7 +32,8 @@ use set::{PSetEx, Set, SetEx, SetNx};
 
 const EXPIRATION: &str = "key [EX seconds:integer | PX milliseconds:integer | \
      EXAT unix-time-seconds:unix-time | PXAT unix-time-milliseconds:unix-time | PERSIST]";
-const SET_SYNTAX: &str = "key value [NX | XX | VX expected] [GET] [EX seconds:integer | \
+const SET_SYNTAX: &str = "key value [NX | XX | VX expected | IFGT token:integer | \
+     IFGE token:integer] [GET] [EX seconds:integer | \
      PX milliseconds:integer | EXAT unix-time-seconds:unix-time | \
      PXAT unix-time-milliseconds:unix-time | KEEPTTL]";
 const SET_SUMMARY: &str = "Sets the value of a key, whatever it held, and its expiration.";

@@ -6,9 +6,10 @@ use storage::Txn;
 
 use super::expiry::{Expiry, ExpiryOption, Origin, Unit};
 use crate::commands::pika::{EQUAL, compare};
-use crate::commands::{Args, Parse, Result, Write};
+use crate::commands::{Args, Parse, Result, SESSIONS_LEVEL, Write};
 
-/// SET key value [NX | XX | VX expected] [GET] [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]
+/// SET key value [NX | XX | VX expected | IFGT token | IFGE token] [GET]
+/// [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]
 pub(super) struct Set {
     key: Bytes,
     value: Bytes,
@@ -22,6 +23,12 @@ enum Condition {
     Present,
     /// Pika's: the key has this value. The reply is a number.
     Equal(Bytes),
+    /// No write has brought the key a higher token.
+    Fenced {
+        token: u64,
+        /// Nor this one.
+        is_strict: bool,
+    },
 }
 
 /// How long the value lives.
@@ -38,13 +45,14 @@ impl Parse for Set {
     fn parse(args: &mut Args<'_>) -> Result<Self, ReplyError> {
         let (key, value) = (args.bytes()?, args.bytes()?);
         let mut options = Options::default();
-        while !args.is_empty() {
-            options.read(args)?;
-        }
+        let lifetime = options.read_all(args);
+        let is_fenced = matches!(options.condition, Some(Condition::Fenced { .. }));
         Ok(Self {
             key,
             value,
-            lifetime: options.lifetime(args.command().name)?,
+            // Earlier versions stop at the word that they do not know, and a script must hear the same from all.
+            lifetime: lifetime
+                .map_err(|error| if is_fenced { ReplyError::Syntax } else { error })?,
             condition: options.condition,
             returns_old: options.returns_old,
         })
@@ -60,6 +68,13 @@ struct Options {
 }
 
 impl Options {
+    fn read_all(&mut self, args: &mut Args<'_>) -> Result<Lifetime, ReplyError> {
+        while !args.is_empty() {
+            self.read(args)?;
+        }
+        self.lifetime(args.command().name)
+    }
+
     fn read(&mut self, args: &mut Args<'_>) -> Result<(), ReplyError> {
         if matches!(self.condition, None | Some(Condition::Absent)) && args.keyword("NX") {
             self.condition = Some(Condition::Absent);
@@ -67,6 +82,11 @@ impl Options {
             self.condition = Some(Condition::Present);
         } else if self.condition.is_none() && args.keyword_with_value("VX") {
             self.condition = Some(Condition::Equal(args.bytes()?));
+        } else if self.condition.is_none()
+            && let Some(is_strict) = args.either("IFGT", "IFGE")
+        {
+            let token = args.number_or(ReplyError::Syntax).map_err(|_| ReplyError::Syntax)?;
+            self.condition = Some(Condition::Fenced { token, is_strict });
         } else if args.keyword("GET") {
             self.returns_old = true;
         } else if self.expiry.is_none() && args.keyword("KEEPTTL") {
@@ -90,6 +110,10 @@ impl Options {
 
 impl Write for Set {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
+        if matches!(self.condition, Some(Condition::Fenced { .. })) && txn.level() < SESSIONS_LEVEL
+        {
+            return Err(ReplyError::Syntax.into());
+        }
         // A time beyond all clocks is refused even if nothing would be stored.
         if let Lifetime::Until(expiry) = &self.lifetime {
             expiry.deadline(txn.now())?;
@@ -114,6 +138,10 @@ impl Set {
                 let compared = compare(txn, &self.key, expected)?;
                 return Ok((compared == EQUAL, Reply::Integer(compared)));
             }
+            Some(Condition::Fenced { token, is_strict }) => {
+                let fence = txn.header(&self.key)?.map_or(0, |header| header.fence);
+                if *is_strict { *token > fence } else { *token >= fence }
+            }
         };
         Ok((allowed, if allowed { Reply::OK } else { Reply::Null }))
     }
@@ -123,6 +151,9 @@ impl Set {
             Lifetime::Forever => txn.set_string(&self.key, &self.value, None)?,
             Lifetime::Kept => txn.set_string_keep_deadline(&self.key, &self.value)?,
             Lifetime::Until(expiry) => store_until(txn, &self.key, &self.value, expiry)?,
+        }
+        if let Some(Condition::Fenced { token, .. }) = self.condition {
+            txn.set_fence(&self.key, token)?;
         }
         Ok(())
     }

@@ -267,13 +267,11 @@ impl Author {
         let request = |request: &Request| LogRequest { args: self.with_cursor(request) };
         let watches = draft.transaction.iter().flatten().map(|it| it.watch(store));
         Item {
-            waiter: 0,
-            user: 0,
-            author: 0,
             db: draft.db,
             transaction: draft.transaction.is_some(),
             watches: watches.collect(),
             requests: draft.requests.iter().map(request).collect(),
+            ..Item::default()
         }
     }
 

@@ -1,7 +1,7 @@
 //! How new the users must be that allow a request which touches no data.
 //!
-//! Reads and writes meet the latest users on their way ([`super::recheck`]). What the node answers by itself does not,
-//! and a node that is cut off, or has just restarted, may know permissions that are gone.
+//! Reads and writes meet the users of the state that they touch ([`super::recheck`]). What the node answers by itself meets
+//! none, and a node that is cut off, or has just restarted, may know permissions that are gone.
 //!
 //! Invariants
 //! * Nobody changes a node or learns its secrets by a permission whose end was acknowledged before the request came,
@@ -63,6 +63,7 @@ impl Need {
             | Verb::MemoryDoctor
             | Verb::MemoryMallocStats
             | Verb::MemoryStats
+            | Verb::Position(_)
             | Verb::Role
             | Verb::Sentinel(_)
             | Verb::SlowlogLen

@@ -4,7 +4,8 @@
 //! ([`crate::keyspace::users`]). Both are checked again, and go on if they are still allowed.
 //!
 //! Invariants
-//! * No data is read or written by a permission whose end was acknowledged before the request came.
+//! * No data is read or written by a permission whose end was acknowledged before the request came. But
+//!   a read at a level that allows an older state goes by the users of that state, and confirms no login.
 //! * The writes of one hand-over name one revision. So all behind an outdated one are outdated, too, and keep their
 //!   order when they are sent again.
 
@@ -16,6 +17,7 @@ use resp::{Reply, ReplyError};
 
 use crate::commands;
 use crate::commands::acl::{Context, User};
+use crate::config::Consistency;
 use crate::keyspace::users::is_outdated;
 use crate::server::{Client, Server, reads};
 
@@ -23,10 +25,11 @@ use crate::server::{Client, Server, reads};
 const RESENDS_MAX: usize = 16;
 
 impl Server {
-    /// Behind a barrier: whether a client's requests were checked by the latest rules. That confirms its login.
-    pub(in crate::server) fn confirm(&self, client: &Client) -> bool {
+    /// Once the state is new enough for a level: whether a client's requests were checked by its rules. If those are
+    /// the latest, that confirms the login.
+    pub(in crate::server) fn confirm(&self, client: &Client, consistency: Consistency) -> bool {
         let is_current = self.access().is_current(client);
-        if is_current {
+        if is_current && consistency.is_latest() {
             client.login.confirm();
         }
         is_current
@@ -38,7 +41,17 @@ impl Server {
         client: &Client,
         request: &[Bytes],
     ) -> Result<Arc<User>, ReplyError> {
-        let user = self.latest_user(client)?;
+        self.recheck_read(client, request, Consistency::Linearizable)
+    }
+
+    /// The same once the state is new enough for a level.
+    pub(in crate::server) fn recheck_read(
+        &self,
+        client: &Client,
+        request: &[Bytes],
+        consistency: Consistency,
+    ) -> Result<Arc<User>, ReplyError> {
+        let user = self.user_at(client, consistency)?;
         self.check(client, &user, request, Context::TopLevel).map(|()| user)
     }
 
@@ -47,14 +60,17 @@ impl Server {
         &self,
         client: &Client,
         item: &Item,
+        consistency: Consistency,
     ) -> Result<Arc<User>, ReplyError> {
-        let user = self.latest_user(client)?;
+        let user = self.user_at(client, consistency)?;
         self.check_item(client, &user, item).map(|()| user)
     }
 
-    fn latest_user(&self, client: &Client) -> Result<Arc<User>, ReplyError> {
+    fn user_at(&self, client: &Client, consistency: Consistency) -> Result<Arc<User>, ReplyError> {
         let user = self.enforce(client).ok_or(ReplyError::NoAuth)?;
-        client.login.confirm();
+        if consistency.is_latest() {
+            client.login.confirm();
+        }
         Ok(user)
     }
 
@@ -106,7 +122,8 @@ impl Server {
         replies: &mut [Reply],
     ) -> Vec<usize> {
         let replica = self.replica.load_full();
-        let user = reads::barrier(&replica).await.and_then(|()| self.latest_user(client));
+        let latest = |()| self.user_at(client, Consistency::Linearizable);
+        let user = reads::barrier(&replica).await.and_then(latest);
         let renew = |item: &Item| -> Result<Item, ReplyError> {
             let user = user.clone()?;
             self.check_item(client, &user, item)?;

@@ -18,6 +18,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
 use crate::commands::{self, Migration};
+use crate::config::Consistency::Linearizable;
 use crate::keyspace::users::SERVER;
 use crate::server::{Client, Server, long_reads, no_room, reads};
 
@@ -50,12 +51,13 @@ pub async fn migrate(
     reads::barrier(&replica).await?;
     let user = server.recheck(client, &migration.request)?.revision;
     let (db, keys, shared) = (client.db(), migration.keys.clone(), Arc::clone(server));
-    let dumped = long_reads::on_snapshot(server, &replica, "migrate", move |view, _| {
-        view.select(db);
-        let keys = BTreeSet::from_iter(keys);
-        let all = keys.into_iter().filter_map(|key| dump(&shared, view, key).transpose());
-        all.collect::<commands::Result<Vec<_>>>().map_err(reads::refusal)
-    });
+    let dumped =
+        long_reads::on_snapshot(server, &replica, Linearizable, "migrate", move |view, _| {
+            view.select(db);
+            let keys = BTreeSet::from_iter(keys);
+            let all = keys.into_iter().filter_map(|key| dump(&shared, view, key).transpose());
+            all.collect::<commands::Result<Vec<_>>>().map_err(reads::refusal)
+        });
     let dumped = dumped.await?;
     if dumped.is_empty() {
         return Ok(Reply::simple("NOKEY"));
@@ -70,7 +72,8 @@ pub async fn migrate(
     }
     if !migration.copies && !deletions.is_empty() {
         server.pause.wait(true).await;
-        replica.write(&deletions).await.into_iter().try_for_each(check_deleted)?;
+        let replies = replica.write(&deletions).await.into_iter();
+        replies.map(|reply| client.position.note(reply)).try_for_each(check_deleted)?;
     }
     outcome.map(|()| Reply::OK)
 }

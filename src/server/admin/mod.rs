@@ -39,7 +39,7 @@ use std::sync::Arc;
 
 use resp::Reply;
 
-use super::{Client, Server, monitor, tracking};
+use super::{Client, Server, consistency, monitor, tracking};
 use crate::commands::verbs::AdminVerb;
 use crate::session::{Door, Gatekeeper};
 
@@ -68,6 +68,7 @@ pub async fn carry_out(server: &Arc<Server>, client: &Arc<Client>, verb: AdminVe
         Verb::ClientUnblock { id, error } => clients::unblock(server, id, error),
         Verb::Acl(verb) => acl::acl(server, client, verb).await.into(),
         Verb::Tracking(verb) => tracking::carry_out(server, client, verb),
+        Verb::Position(verb) => consistency::carry_out(server, client, verb).await.into(),
         Verb::Monitor => monitor::monitor(server, client).await,
         Verb::Debug(verb) => debug::debug(server, client, verb).await,
         Verb::Migrate(migration) => migrate::migrate(server, client, &migration).await.into(),

@@ -11,6 +11,7 @@ use storage::{Store, View};
 use super::persistence;
 use super::store::with_store;
 use crate::commands::PikaVerb;
+use crate::config::Consistency::Linearizable;
 use crate::server::{Client, Server, long_reads, reads};
 
 /// Keys that are deleted together have names of about so many bytes at most: that fits any log entry.
@@ -67,10 +68,16 @@ async fn delete_matching(
     let (db, user) = (client.db(), client.login.user().revision);
     let replica = server.replica.load_full();
     reads::barrier(&replica).await?;
-    let found = long_reads::on_snapshot(server, &replica, "pkpatternmatchdel", move |view, _| {
-        view.select(db);
-        Ok(matching(view, &pattern, count).unwrap_or_else(|fault| crate::fault::fatal(&fault)))
-    });
+    let found = long_reads::on_snapshot(
+        server,
+        &replica,
+        Linearizable,
+        "pkpatternmatchdel",
+        move |view, _| {
+            view.select(db);
+            Ok(matching(view, &pattern, count).unwrap_or_else(|fault| crate::fault::fatal(&fault)))
+        },
+    );
     let keys = found.await?;
     if keys.is_empty() {
         return Ok(Reply::Integer(0));
@@ -78,7 +85,7 @@ async fn delete_matching(
     server.pause.wait(true).await;
     let args = [Bytes::from("DEL")].into_iter().chain(keys).collect();
     let item = Item { db, user, requests: vec![Request { args }], ..Item::default() };
-    Ok(replica.write(&[item]).await.swap_remove(0))
+    Ok(client.position.note(replica.write(&[item]).await.swap_remove(0)))
 }
 
 fn matching(view: &View<'_>, pattern: &[u8], count: usize) -> storage::Result<Vec<Bytes>> {

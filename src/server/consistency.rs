@@ -1,0 +1,113 @@
+//! What a read waits for at each level, and the tokens by which a session goes from one connection to another.
+//!
+//! A connection reads from one replica, whose state only moves on: so its reads are monotonic at every level. Where
+//! a level cannot be met without asking, the read takes the barrier, which meets all of them.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use proto::log::v1::Item;
+use resp::{Reply, ReplyError};
+
+use super::reads::{barrier, unreadable};
+use super::{Client, Replica, Server};
+use crate::commands::SESSIONS_LEVEL;
+use crate::commands::verbs::PositionVerb;
+use crate::config::Consistency;
+
+/// Waits until this node's state is new enough for a client's read.
+///
+/// # Errors
+/// `CLUSTERDOWN` when it is not, or nobody can tell.
+pub async fn catch_up(
+    replica: &Replica,
+    client: &Client,
+    consistency: Consistency,
+) -> Result<(), ReplyError> {
+    let is_within = |ms: u32| replica.consensus.is_fresher_than(Duration::from_millis(ms.into()));
+    match consistency {
+        Consistency::Lease if let Some(index) = leased_index(replica) => {
+            reach(replica, index).await
+        }
+        Consistency::Session => reach_position(replica, client).await,
+        Consistency::Bounded(ms) if is_within(ms) => replica.serves(),
+        Consistency::Stale => replica.serves(),
+        _ => barrier(replica).await,
+    }
+}
+
+/// Members of earlier versions forget in a restart that they have granted a lease.
+fn leased_index(replica: &Replica) -> Option<u64> {
+    replica.consensus.leased_index().filter(|_| replica.level() >= SESSIONS_LEVEL)
+}
+
+async fn reach(replica: &Replica, index: u64) -> Result<(), ReplyError> {
+    replica.serves()?;
+    replica.consensus.reach(index).await.map_err(|error| unreadable(&error))
+}
+
+async fn reach_position(replica: &Replica, client: &Client) -> Result<(), ReplyError> {
+    // A node that has just joined or restarted may have next to nothing yet.
+    let has_caught_up_once = replica.consensus.is_fresher_than(Duration::MAX);
+    if client.position.needs_barrier() || !has_caught_up_once {
+        barrier(replica).await?;
+        client.position.note_barrier();
+    }
+    reach(replica, client.position.highest()).await
+}
+
+/// CLIENT TOKEN, WAITTOKEN, LASTINDEX and SESSION NEW.
+///
+/// # Errors
+/// What the client is told.
+pub async fn carry_out(
+    server: &Server,
+    client: &Client,
+    verb: PositionVerb,
+) -> Result<Reply, ReplyError> {
+    let (replica, position) = (server.replica.load_full(), &client.position);
+    match verb {
+        PositionVerb::Token => reach_position(&replica, client).await.map(|()| token(&replica)),
+        PositionVerb::WaitToken(token) => {
+            // First: should the wait fail, so do the reads that were sent behind it.
+            position.include(index_in(&replica, &token)?);
+            reach(&replica, position.highest()).await.map(|()| Reply::OK)
+        }
+        PositionVerb::ShowIndexes(is_shown) => {
+            position.set_shown(is_shown);
+            Ok(Reply::OK)
+        }
+        PositionVerb::LastIndex if position.is_shown() => {
+            Ok(position.last().map_or(Reply::Null, Reply::count))
+        }
+        PositionVerb::LastIndex => {
+            Err(ReplyError::Raw("ERR say CLIENT LASTINDEX ON before the write".into()))
+        }
+        PositionVerb::OpenSession(session) => {
+            server.pause.wait(true).await;
+            let items = [Item { session, user: client.login.user().revision, ..Item::default() }];
+            let mut replies = replica.write(&items).await;
+            server.recheck_writes(client, &items, &mut replies).await;
+            Ok(replies.swap_remove(0))
+        }
+    }
+}
+
+/// Stands for all that can have been read here: the cluster's id and an index of its log.
+fn token(replica: &Replica) -> Reply {
+    let record = replica.current.load().applied();
+    let index = record.as_ref().map_or(Ok(0), raft::applied_index);
+    let index = index.unwrap_or_else(|fault| crate::fault::fatal(&fault));
+    Reply::bulk(format!("{}-{index}", replica.consensus.cluster()))
+}
+
+fn index_in(replica: &Replica, token: &Bytes) -> Result<u64, ReplyError> {
+    let parts = str::from_utf8(token).ok().and_then(|token| token.split_once('-'));
+    match parts.map(|(cluster, index)| (cluster, index.parse())) {
+        Some((cluster, Ok(index))) if cluster == replica.consensus.cluster().to_string() => {
+            Ok(index)
+        }
+        Some((_, Ok(_))) => Err(ReplyError::Raw("ERR the token is of another cluster".into())),
+        _ => Err(ReplyError::Raw("ERR this is no token of CLIENT TOKEN".into())),
+    }
+}
