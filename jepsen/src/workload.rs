@@ -128,7 +128,35 @@ pub const ROWS: &[Row] = &[
         name: "counter",
         about: "INCRBY and DECRBY count exactly once",
         on_etcd: false,
-        make: || Box::new(counter::Counter),
+        make: || Box::new(counter::Counter::Plain),
+        judges: |history, _| vec![check_counter::check(history)],
+    },
+    Row {
+        name: "lease",
+        about: "the counter, read under the leader's lease",
+        on_etcd: false,
+        make: || Box::new(counter::Counter::Lease),
+        judges: |history, _| vec![check_counter::check(history)],
+    },
+    Row {
+        name: "session",
+        about: "the counter, read at the level session by a token that all processes share",
+        on_etcd: false,
+        make: || Box::new(counter::Counter::Session(Mutex::default())),
+        judges: |history, _| vec![check_counter::check(history)],
+    },
+    Row {
+        name: "bounded",
+        about: "the counter, read at the level bounded: no read is older than it may be",
+        on_etcd: false,
+        make: || Box::new(counter::Counter::Bounded),
+        judges: |history, _| vec![check_counter::check(history)],
+    },
+    Row {
+        name: "retries",
+        about: "the counter in sessions: each addition is sent again through other nodes",
+        on_etcd: false,
+        make: || Box::new(counter::Counter::Retries(Mutex::default())),
         judges: |history, _| vec![check_counter::check(history)],
     },
     Row {
@@ -241,6 +269,7 @@ impl Row {
             "single" | "append-lua" => "append",
             "lock-lua" => "lock",
             "blocking" => "queue",
+            "lease" | "session" | "bounded" | "retries" => "counter",
             name => name,
         }
     }

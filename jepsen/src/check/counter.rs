@@ -7,6 +7,8 @@
 //!   can have happened between them explain.
 //! * `miscounted`: a final read is not the sum of the acknowledged additions and of *some* of the
 //!   unknown ones. Without unknown ones that is equality: nothing was counted twice or forgotten.
+//!
+//! A read that is invoked with a number may be so many milliseconds old: it counts as begun then.
 
 use std::collections::HashSet;
 
@@ -74,9 +76,21 @@ fn reads(history: &History) -> Result<Vec<Read>, Odd> {
             Value::Nil => 0,
             value => shape::int(read, value)?.into(),
         };
-        Ok(Read { start: read.start(), end: completed.index, value, last: read.is_final() })
+        Ok(Read {
+            start: earliest(history, read),
+            end: completed.index,
+            value,
+            last: read.is_final(),
+        })
     })
     .collect()
+}
+
+/// The index from which on a read may have taken effect.
+fn earliest(history: &History, read: &Operation<'_>) -> usize {
+    let Value::Int(age_ms) = read.invoked.value else { return read.start() };
+    let since = read.invoked.time.saturating_sub(age_ms.unsigned_abs().saturating_mul(1_000_000));
+    history.events.partition_point(|event| event.time < since)
 }
 
 /// Increments and decrements before each index, each as one sum.

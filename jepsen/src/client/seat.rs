@@ -101,6 +101,12 @@ impl<'a> Seat<'a> {
         from.iter().chain(before).copied()
     }
 
+    /// A seat at each of the other nodes, from the next one on.
+    pub fn others(&self) -> impl Iterator<Item = Self> + use<'a> {
+        let (addresses, own, nodes) = (self.addresses, self.node, self.addresses.nodes());
+        (0..nodes - 1).map(move |step| Self::pinned(addresses, (own + step) % nodes + 1))
+    }
+
     fn of_node(&self, addresses: &[SocketAddr]) -> SocketAddr {
         addresses[self.node as usize - 1]
     }

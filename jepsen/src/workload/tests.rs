@@ -37,7 +37,7 @@ fn the_same_seed_makes_the_same_operations() {
 fn a_history_tells_its_workload() {
     for row in ROWS {
         let invocations = [generated(row, 1), (row.make)().finals(true)].concat();
-        let done = |f: &str| match (row.name, f) {
+        let done = |f: &str| match (row.inferred_name(), f) {
             ("set", "read") => values::ints([1, 2]),
             ("counter", "read") => Value::Int(3),
             _ => Value::Nil,
