@@ -29,7 +29,8 @@ pub fn check(level: u32) -> io::Result<()> {
 
 /// The entry from which on the rules of `level` hold.
 pub fn entry(level: u32) -> Bytes {
-    Entry { level, ..Entry::default() }.encode_to_vec().into()
+    // It is the first entry of a new cluster, whose seed becomes that of its hashes.
+    Entry { level, seed: rand::random(), ..Entry::default() }.encode_to_vec().into()
 }
 
 /// Goes on by the rules that an entry brings, if it does.
