@@ -38,8 +38,9 @@ pub fn assert_refused(reply: Reply, beginning: &str) {
 
 /// Waits for the end of the last change of members, which would end a lease, too.
 fn await_settled(cluster: &Cluster) {
-    let last = cluster.id(2).to_string();
-    cluster.wait_for("the voters", |c| c.nodes[0].cli(&["promote", &last]).0 == 0);
+    let is_settled =
+        |c: &Cluster| c.voters() == 3 && c.nodes[0].number("raft_voters_changing") == 0;
+    cluster.wait_for("three voters", is_settled);
 }
 
 /// Sets `k`, however long it takes until somebody leads.
@@ -155,7 +156,6 @@ fn a_lease_outlasts_a_restart_of_who_granted_it_but_no_pause_of_its_holder() {
     ];
     let mut cluster = Cluster::start_with(2, &slow);
     cluster.join(&[]);
-    cluster.wait_for("all to vote", |c| c.voters() == 3);
     await_settled(&cluster);
     set_patiently(&cluster, 0, "old");
     let granted = Instant::now();
