@@ -149,7 +149,8 @@ fn are_valid_on(server: &Server, rows: &[&Row], digests: bool) {
 #[test]
 fn every_workload_is_valid_on_a_redis_that_does_not_fail() {
     let Some(server) = Server::redis(free_port()) else { return };
-    let rows: Vec<&Row> = ROWS.iter().filter(|row| row.name != "verify").collect();
+    let needs_talus = ["verify", "lease", "session", "bounded", "retries"];
+    let rows: Vec<&Row> = ROWS.iter().filter(|row| !needs_talus.contains(&row.name)).collect();
     are_valid_on(&server, &rows, false);
 }
 
