@@ -25,6 +25,8 @@ mod leaders;
 mod load;
 #[path = "cluster/logs.rs"]
 mod logs;
+#[path = "cluster/maintenance.rs"]
+mod maintenance;
 #[path = "cluster/members.rs"]
 mod members;
 #[path = "cluster/migrate.rs"]

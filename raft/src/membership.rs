@@ -32,6 +32,7 @@ use crate::probe::rank;
 use crate::types::{LogId, Node, NodeId, StoredMembership, Types, Vote};
 
 mod among;
+mod preflight;
 mod refusal;
 
 pub use refusal::MembershipError;
@@ -103,9 +104,7 @@ impl<S: StateMachine> Consensus<S> {
     /// Hands leadership to `to`, or to whoever comes first by priority and has most of the log.
     /// Returns the new leader.
     pub async fn transfer_leader(&self, to: Option<NodeId>) -> Result<NodeId> {
-        if let Some(to) = to.filter(|to| self.priority_of(*to) == 0) {
-            return Err(MembershipError::Refused(format!("node {to} has priority 0")));
-        }
+        self.check_priority(to)?;
         self.exclusively(move |inner| async move { inner.transfer(to).await }).await
     }
 
@@ -313,8 +312,8 @@ impl<S: StateMachine> Inner<S> {
         Err(MembershipError::NotLeader { leader: Some(leader) })
     }
 
-    async fn transfer(&self, to: Option<NodeId>) -> Result<NodeId> {
-        let term = self.leading()?.current_term;
+    /// `to`, or the best successor, if it could take over now.
+    async fn successor(&self, to: Option<NodeId>) -> Result<NodeId> {
         let asked = Instant::now();
         // This asks all members now, so that their answers need not wait for the next heartbeat.
         self.established().await?;
@@ -323,7 +322,12 @@ impl<S: StateMachine> Inner<S> {
             let to = to.map_or_else(|| self.best_successor(metrics, &answering), Ok)?;
             self.check_successor(metrics, &answering, to)
         };
-        let to = self.patiently(self.options().lease(), successor).await?;
+        self.patiently(self.options().lease(), successor).await
+    }
+
+    async fn transfer(&self, to: Option<NodeId>) -> Result<NodeId> {
+        let term = self.leading()?.current_term;
+        let to = self.successor(to).await?;
         if to == self.node() {
             return Ok(to);
         }

@@ -2,10 +2,12 @@
 //!
 //! HTTP, gRPC and the command line all speak these types, so that a verb means the same on each.
 
+use super::preflight::Preflight;
 use super::refusal::Refusal;
 use crate::config::live::Shown;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
+use std::ops::Not;
 use utoipa::ToSchema;
 
 /// An answer that takes its time.
@@ -18,8 +20,10 @@ pub trait AdminBackend: Send + Sync + 'static {
     /// The cluster as far as it can be known now. Answers without a leader, too: members that
     /// cannot be asked are unreachable.
     fn cluster(&self) -> Answer<'_, ClusterView>;
-    /// Runs `action` at the leader, wherever that is.
+    /// Runs `action` at the leader, wherever that is. It succeeds if things are as asked for already.
     fn run(&self, action: Action) -> Answer<'_, Done>;
+    /// What `action` would do now, or why it would be refused. Nothing changes.
+    fn preflight(&self, action: Action) -> Answer<'_, Preflight>;
     /// Takes a snapshot on this node.
     fn snapshot(&self) -> Answer<'_, Done>;
     /// The digest of the state of every replica at one log index.
@@ -30,8 +34,9 @@ pub trait AdminBackend: Send + Sync + 'static {
     fn settings(&self) -> Vec<Shown>;
 }
 
-/// What may be asked of the leader. This is also how it travels between nodes.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// What may be asked of the leader. This is also how it travels between nodes, where an older
+/// version refuses every field that it does not know: so newer ones are left out unless they are used.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "verb", rename_all = "snake_case", deny_unknown_fields)]
 pub enum Action {
     /// Adds a member that receives the log and does not vote.
@@ -43,17 +48,24 @@ pub enum Action {
     Promote {
         /// Which.
         id: u64,
+        /// Even if it is silent, behind, or a replica for good.
+        #[serde(default, skip_serializing_if = "Not::not")]
+        force: bool,
     },
     /// Makes a voter a learner.
     Demote {
         /// Which.
         id: u64,
+        /// Even if what remains has no quorum.
+        #[serde(default, skip_serializing_if = "Not::not")]
+        force: bool,
     },
     /// Removes a member.
     Remove {
         /// Which.
         id: u64,
         /// Even if what remains has no quorum.
+        #[serde(default)]
         force: bool,
     },
     /// Makes a learner a voter and removes another member in one step.
@@ -62,21 +74,64 @@ pub enum Action {
         id: u64,
         /// The learner that takes its place.
         with: u64,
+        /// As for a promotion and a removal.
+        #[serde(default, skip_serializing_if = "Not::not")]
+        force: bool,
     },
     /// Makes another voter the leader.
     Transfer {
+        /// Which; none is the best by priority and log.
+        to: Option<u64>,
+    },
+    /// Prepares a member for being stopped: it does not lead and is not ready, until it starts again.
+    Drain {
         /// Which.
-        to: u64,
+        id: u64,
+        /// Even if the others are no quorum.
+        #[serde(default)]
+        force: bool,
+    },
+    /// Undoes that.
+    Undrain {
+        /// Which.
+        id: u64,
     },
 }
 
 impl Action {
-    /// The member it is about, if it has one already.
+    /// The member it is about, if it names one.
     pub fn member(&self) -> Option<u64> {
-        match self {
+        match *self {
             Action::AddLearner { .. } => None,
-            Action::Promote { id } | Action::Demote { id } | Action::Remove { id, .. } => Some(*id),
-            Action::Replace { with: id, .. } | Action::Transfer { to: id } => Some(*id),
+            Action::Transfer { to } => to,
+            Action::Promote { id, .. }
+            | Action::Demote { id, .. }
+            | Action::Remove { id, .. }
+            | Action::Replace { with: id, .. }
+            | Action::Drain { id, .. }
+            | Action::Undrain { id } => Some(id),
+        }
+    }
+
+    /// The member that is to have no vote afterwards, and the one that is to have one.
+    pub fn votes(&self) -> (Option<u64>, Option<u64>) {
+        match *self {
+            Action::Promote { id, .. } => (None, Some(id)),
+            Action::Demote { id, .. } | Action::Remove { id, .. } => (Some(id), None),
+            Action::Replace { id, with, .. } => (Some(id), Some(with)),
+            _ => (None, None),
+        }
+    }
+
+    /// Whether it is to be done even at a loss.
+    pub fn is_forced(&self) -> bool {
+        match *self {
+            Action::Promote { force, .. }
+            | Action::Demote { force, .. }
+            | Action::Remove { force, .. }
+            | Action::Replace { force, .. }
+            | Action::Drain { force, .. } => force,
+            _ => false,
         }
     }
 }
@@ -114,7 +169,7 @@ pub struct Done {
 pub enum Health {
     /// Every member is there and follows.
     Healthy,
-    /// It serves, but a member is away or behind.
+    /// It serves, but a member is away, behind or drained.
     Degraded,
     /// It cannot serve: too few voters are there, or they have no leader yet.
     NoQuorum,
@@ -142,6 +197,8 @@ pub enum State {
     Healthy,
     /// It has not applied what it should.
     CatchingUp,
+    /// It follows, and may be stopped at any time.
+    Drained,
     /// It does not answer.
     Unreachable,
     /// It answers, and may not take part: the warnings say why.
@@ -151,7 +208,7 @@ pub enum State {
 impl State {
     /// Whether it counts for a quorum.
     pub fn takes_part(self) -> bool {
-        matches!(self, State::Healthy | State::CatchingUp)
+        matches!(self, State::Healthy | State::CatchingUp | State::Drained)
     }
 }
 
@@ -204,6 +261,13 @@ pub struct Quorum {
     pub reachable: usize,
     /// How many more may be lost.
     pub spare: usize,
+}
+
+impl Quorum {
+    /// Whether enough voters are there.
+    pub fn holds(&self) -> bool {
+        self.reachable >= self.needed
+    }
 }
 
 /// The cluster, seen from one node.
@@ -265,11 +329,24 @@ pub struct ClusterFacts {
     pub members: Vec<MemberView>,
 }
 
+impl ClusterFacts {
+    /// The quorum if only the members count that are `there`.
+    pub fn quorum(&self, there: impl Fn(&MemberView) -> bool) -> Quorum {
+        let there: Vec<u64> = self.members.iter().filter(|it| there(it)).map(|it| it.id).collect();
+        let quorums = self.voter_sets.iter().map(|voters| quorum(voters, &there));
+        let distance = |quorum: &Quorum| quorum.reachable as isize - quorum.needed as isize;
+        quorums.min_by_key(distance).unwrap_or_else(|| quorum(&[], &there))
+    }
+
+    /// A member, if there is one with this id.
+    pub fn member(&self, id: u64) -> Option<&MemberView> {
+        self.members.iter().find(|member| member.id == id)
+    }
+}
+
 impl From<ClusterFacts> for ClusterView {
     fn from(facts: ClusterFacts) -> ClusterView {
-        let quorums = facts.voter_sets.iter().map(|voters| quorum(voters, &facts.members));
-        let distance = |quorum: &Quorum| quorum.reachable as isize - quorum.needed as isize;
-        let quorum = quorums.min_by_key(distance).unwrap_or_else(|| quorum(&[], &facts.members));
+        let quorum = facts.quorum(|member| member.state.takes_part());
         let health = health(&quorum, facts.leader, &facts.members);
         let known = facts.members.iter().map(|member| (member.id, member.level));
         let level_held_up_by = held_up_by(facts.level, known);
@@ -304,17 +381,15 @@ pub fn held_up_by(level: u32, known: impl Iterator<Item = (u64, Option<u32>)> + 
     }
 }
 
-fn quorum(voters: &[u64], members: &[MemberView]) -> Quorum {
-    let there =
-        |id: &&u64| members.iter().any(|member| member.id == **id && member.state.takes_part());
-    let reachable = voters.iter().filter(there).count();
+fn quorum(voters: &[u64], there: &[u64]) -> Quorum {
+    let reachable = voters.iter().filter(|id| there.contains(id)).count();
     let needed = voters.len() / 2 + 1;
     Quorum { voters: voters.len(), needed, reachable, spare: reachable.saturating_sub(needed) }
 }
 
 fn health(quorum: &Quorum, leader: Option<u64>, members: &[MemberView]) -> Health {
     let healthy = |member: &MemberView| member.state == State::Healthy;
-    if leader.is_none() || quorum.reachable < quorum.needed {
+    if leader.is_none() || !quorum.holds() {
         Health::NoQuorum
     } else if members.iter().all(healthy) {
         Health::Healthy

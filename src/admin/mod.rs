@@ -11,6 +11,7 @@
 pub mod backend;
 mod gates;
 mod listener;
+mod preflight;
 pub mod refusal;
 pub mod routes;
 #[cfg(test)]
@@ -22,6 +23,7 @@ use axum::extract::DefaultBodyLimit;
 use axum::middleware::{from_fn, from_fn_with_state};
 pub use backend::{Action, AdminBackend, ClusterFacts, ClusterView, DigestView, Done};
 use listener::Limited;
+pub use preflight::Preflight;
 pub use refusal::{Code, Refusal};
 use std::future::Future;
 use std::io;

@@ -34,7 +34,7 @@ pub enum Code {
     NotFound,
     /// It would break something that works.
     WouldBreak,
-    /// Another change is in progress, or things are already as asked for.
+    /// Another change is in progress, or a member is not fit for this one.
     Conflict,
     /// It must be asked of the leader, and could not be passed on.
     NotLeader,

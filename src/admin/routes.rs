@@ -1,6 +1,7 @@
 //! Every path, its handler and its description.
 
 use super::backend::{Action, AdminBackend, ClusterView, DigestView, Done, NewMember};
+use super::preflight::Preflight;
 use super::refusal::{Code, Refusal};
 use crate::config::live::Shown;
 use axum::extract::rejection::{JsonRejection, PathRejection, QueryRejection};
@@ -15,6 +16,7 @@ use utoipa::{IntoParams, OpenApi, ToSchema};
 
 type Backend = State<Arc<dyn AdminBackend>>;
 type Member = Result<Path<u64>, PathRejection>;
+type Forced = Result<Query<Force>, QueryRejection>;
 type Input<T> = Result<Json<T>, JsonRejection>;
 type Output<T> = Result<Json<T>, Refusal>;
 
@@ -36,7 +38,10 @@ pub fn guarded() -> Router<Arc<dyn AdminBackend>> {
         .route("/v1/members/{id}/promote", post(promote))
         .route("/v1/members/{id}/demote", post(demote))
         .route("/v1/members/{id}/replace", post(replace))
+        .route("/v1/members/{id}/drain", post(drain))
+        .route("/v1/members/{id}/undrain", post(undrain))
         .route("/v1/leader/transfer", post(transfer))
+        .route("/v1/preflight", post(preflight))
         .route("/v1/snapshot", post(snapshot))
         .route("/v1/digest", get(digest))
         .route("/v1/config", get(config))
@@ -56,7 +61,10 @@ pub fn guarded() -> Router<Arc<dyn AdminBackend>> {
         promote,
         demote,
         replace,
+        drain,
+        undrain,
         transfer,
+        preflight,
         snapshot,
         digest,
         config,
@@ -86,16 +94,16 @@ pub struct Replacement {
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Transferee {
-    /// A voter.
-    pub to: u64,
+    /// A voter; if left out, the best by priority and log.
+    pub to: Option<u64>,
 }
 
-/// How a member is removed.
+/// Whether a change is made at any price.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub struct Removal {
-    /// Even if what remains has no quorum.
+pub struct Force {
+    /// Even if it would be refused to protect the quorum; the answer says what is lost.
     #[serde(default)]
     force: bool,
 }
@@ -154,48 +162,42 @@ async fn add_learner(State(backend): Backend, member: Input<NewMember>) -> Outpu
 }
 
 /// Makes a learner that has caught up a voter.
-#[utoipa::path(post, path = "/v1/members/{id}/promote", params(("id" = u64, Path)), responses(
+#[utoipa::path(post, path = "/v1/members/{id}/promote", params(("id" = u64, Path), Force), responses(
     (status = 200, body = Done),
     (status = 404, body = Refusal),
     (status = 409, body = Refusal),
     (status = 503, body = Refusal),
 ))]
-async fn promote(State(backend): Backend, id: Member) -> Output<Done> {
-    let Path(id) = id?;
-    run(&backend, Action::Promote { id }).await
+async fn promote(State(backend): Backend, id: Member, forced: Forced) -> Output<Done> {
+    run(&backend, Action::Promote { id: id?.0, force: forced?.force }).await
 }
 
 /// Makes a voter a learner.
-#[utoipa::path(post, path = "/v1/members/{id}/demote", params(("id" = u64, Path)), responses(
+#[utoipa::path(post, path = "/v1/members/{id}/demote", params(("id" = u64, Path), Force), responses(
     (status = 200, body = Done),
     (status = 404, body = Refusal),
     (status = 409, body = Refusal),
     (status = 503, body = Refusal),
 ))]
-async fn demote(State(backend): Backend, id: Member) -> Output<Done> {
-    let Path(id) = id?;
-    run(&backend, Action::Demote { id }).await
+async fn demote(State(backend): Backend, id: Member, forced: Forced) -> Output<Done> {
+    run(&backend, Action::Demote { id: id?.0, force: forced?.force }).await
 }
 
 /// Removes a member. Its id is never used again.
-#[utoipa::path(delete, path = "/v1/members/{id}", params(("id" = u64, Path), Removal), responses(
+#[utoipa::path(delete, path = "/v1/members/{id}", params(("id" = u64, Path), Force), responses(
     (status = 200, body = Done),
     (status = 404, body = Refusal),
     (status = 409, body = Refusal),
     (status = 503, body = Refusal),
 ))]
-async fn remove(
-    State(backend): Backend,
-    id: Member,
-    removal: Result<Query<Removal>, QueryRejection>,
-) -> Output<Done> {
-    let (Path(id), Query(removal)) = (id?, removal?);
-    run(&backend, Action::Remove { id, force: removal.force }).await
+async fn remove(State(backend): Backend, id: Member, forced: Forced) -> Output<Done> {
+    run(&backend, Action::Remove { id: id?.0, force: forced?.force }).await
 }
 
 /// Makes a learner a voter and removes the member `id` in one step.
 #[utoipa::path(
-    post, path = "/v1/members/{id}/replace", params(("id" = u64, Path)), request_body = Replacement,
+    post, path = "/v1/members/{id}/replace", params(("id" = u64, Path), Force),
+    request_body = Replacement,
     responses(
         (status = 200, body = Done),
         (status = 404, body = Refusal),
@@ -203,9 +205,35 @@ async fn remove(
         (status = 503, body = Refusal),
     )
 )]
-async fn replace(State(backend): Backend, id: Member, by: Input<Replacement>) -> Output<Done> {
-    let (Path(id), Json(by)) = (id?, by?);
-    run(&backend, Action::Replace { id, with: by.with }).await
+async fn replace(
+    State(backend): Backend,
+    id: Member,
+    forced: Forced,
+    by: Input<Replacement>,
+) -> Output<Done> {
+    run(&backend, Action::Replace { id: id?.0, with: by?.with, force: forced?.force }).await
+}
+
+/// Prepares a member for being stopped, and answers when that is safe.
+#[utoipa::path(post, path = "/v1/members/{id}/drain", params(("id" = u64, Path), Force), responses(
+    (status = 200, body = Done),
+    (status = 404, body = Refusal),
+    (status = 409, body = Refusal),
+    (status = 503, body = Refusal),
+))]
+async fn drain(State(backend): Backend, id: Member, forced: Forced) -> Output<Done> {
+    run(&backend, Action::Drain { id: id?.0, force: forced?.force }).await
+}
+
+/// Makes a member that was drained ready again.
+#[utoipa::path(post, path = "/v1/members/{id}/undrain", params(("id" = u64, Path)), responses(
+    (status = 200, body = Done),
+    (status = 404, body = Refusal),
+    (status = 409, body = Refusal),
+    (status = 503, body = Refusal),
+))]
+async fn undrain(State(backend): Backend, id: Member) -> Output<Done> {
+    run(&backend, Action::Undrain { id: id?.0 }).await
 }
 
 /// Makes another voter the leader.
@@ -218,6 +246,22 @@ async fn replace(State(backend): Backend, id: Member, by: Input<Replacement>) ->
 async fn transfer(State(backend): Backend, transferee: Input<Transferee>) -> Output<Done> {
     let Json(transferee) = transferee?;
     run(&backend, Action::Transfer { to: transferee.to }).await
+}
+
+/// What a change would do to the quorum, or why it would be refused. Nothing changes.
+// A path of its own: an older version would overlook a parameter, and make the change.
+#[utoipa::path(post, path = "/v1/preflight", request_body = Action, responses(
+    (status = 200, body = Preflight),
+    (status = 404, body = Refusal),
+    (status = 409, body = Refusal),
+    (status = 503, body = Refusal),
+))]
+async fn preflight(State(backend): Backend, action: Input<Action>) -> Output<Preflight> {
+    let action = match action?.0 {
+        Action::AddLearner { member } => Action::AddLearner { member: complete(member)? },
+        action => action,
+    };
+    Ok(Json(backend.preflight(action).await?))
 }
 
 /// Takes a snapshot on this node.

@@ -81,6 +81,11 @@ impl AdminBackend for Fake {
         async move { answer }.boxed()
     }
 
+    fn preflight(&self, action: Action) -> Answer<'_, Preflight> {
+        let facts = facts(&[State::Healthy; 3]);
+        async move { Ok(Preflight::of(&action, facts, "would be done".into())) }.boxed()
+    }
+
     fn snapshot(&self) -> Answer<'_, Done> {
         async { Ok(Done { message: "done".into(), id: None, index: Some(7) }) }.boxed()
     }
@@ -151,12 +156,19 @@ async fn verbs_reach_the_backend() {
     let full = NewMember { resp: "h:6379".into(), rpc: "h:16379".into(), http: String::new() };
     let cases = [
         ("POST /v1/members", r#"{"resp": "h"}"#, Action::AddLearner { member: full }),
-        ("POST /v1/members/3/promote", "", Action::Promote { id: 3 }),
-        ("POST /v1/members/3/demote", "", Action::Demote { id: 3 }),
+        ("POST /v1/members/3/promote", "", Action::Promote { id: 3, force: false }),
+        ("POST /v1/members/3/demote?force=true", "", Action::Demote { id: 3, force: true }),
         ("DELETE /v1/members/3", "", Action::Remove { id: 3, force: false }),
         ("DELETE /v1/members/3?force=true", "", Action::Remove { id: 3, force: true }),
-        ("POST /v1/members/3/replace", r#"{"with": 4}"#, Action::Replace { id: 3, with: 4 }),
-        ("POST /v1/leader/transfer", r#"{"to": 2}"#, Action::Transfer { to: 2 }),
+        (
+            "POST /v1/members/3/replace",
+            r#"{"with": 4}"#,
+            Action::Replace { id: 3, with: 4, force: false },
+        ),
+        ("POST /v1/leader/transfer", r#"{"to": 2}"#, Action::Transfer { to: Some(2) }),
+        ("POST /v1/leader/transfer", "{}", Action::Transfer { to: None }),
+        ("POST /v1/members/3/drain", "", Action::Drain { id: 3, force: false }),
+        ("POST /v1/members/3/undrain", "", Action::Undrain { id: 3 }),
     ];
     for (line, body, action) in cases {
         let (status, answer) = server.ask(line, body).await;
@@ -288,7 +300,7 @@ async fn every_path_is_described() {
     let (_, description) = server.ask("GET /api/openapi.json", "").await;
     let paths = description["paths"].as_object().expect("paths");
     let verbs: usize = paths.values().filter_map(Value::as_object).map(serde_json::Map::len).sum();
-    assert_eq!((paths.len(), verbs), (13, 13));
+    assert_eq!((paths.len(), verbs), (16, 16));
     for path in paths.keys() {
         let path = path.replace("{id}", "3");
         let statuses = [
@@ -361,4 +373,23 @@ fn actions_travel_as_json() {
     assert_eq!(text, r#"{"verb":"remove","id":3,"force":false}"#);
     let back: Action = serde_json::from_str(&text).expect("it was written so");
     assert_eq!(back, Action::Remove { id: 3, force: false });
+    let as_ever = serde_json::to_value(Action::Promote { id: 3, force: false });
+    assert_eq!(as_ever.ok(), Some(json!({"verb": "promote", "id": 3})));
+}
+
+#[test]
+fn a_preflight_counts_the_voters_that_would_be_there() {
+    use State::{Drained, Healthy, Unreachable};
+    let after = |states: &[State], action: Action| {
+        let Quorum { reachable, voters, .. } =
+            Preflight::of(&action, facts(states), String::new()).after;
+        (reachable, voters)
+    };
+    let (force, away, drained) =
+        (false, [Healthy, Healthy, Unreachable], [Healthy, Healthy, Drained]);
+    assert_eq!(after(&away, Action::Remove { id: 3, force }), (2, 2));
+    assert_eq!(after(&away, Action::Demote { id: 2, force }), (1, 2));
+    assert_eq!(after(&away, Action::Promote { id: 2, force }), (2, 3));
+    assert_eq!(after(&drained, Action::Drain { id: 2, force }), (1, 3));
+    assert_eq!(after(&drained, Action::Undrain { id: 3 }), (3, 3));
 }

@@ -1,13 +1,15 @@
 //! `talus cluster …`: look at a cluster and change it, through any of its nodes.
 
+use super::change::{Change, Request, request};
 use super::client::Client;
 use super::failure::Failure;
 use super::table::{self, Align};
+use crate::admin::Preflight;
 use crate::admin::backend::{ClusterView, DigestView, Done, Health, ReplicaDigest};
 use crate::config::Config;
 use clap::{Args, Subcommand, ValueEnum};
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -56,51 +58,8 @@ enum Verb {
     },
     /// Say in one line how the cluster is; exits as `status` does
     Health,
-    /// Announce a node that receives the log and does not vote. It comes with `serve --join`, and
-    /// takes the place that is kept for its address, under an id of its own; it votes after `promote`
-    AddLearner {
-        /// HOST:PORT for Redis clients
-        #[arg(value_name = "HOST:PORT")]
-        address: String,
-        /// HOST:PORT for other nodes, if not 10000 above
-        #[arg(long, value_name = "HOST:PORT", default_value = "")]
-        rpc: String,
-        /// HOST:PORT for HTTP, if it can be reached
-        #[arg(long, value_name = "HOST:PORT", default_value = "")]
-        http: String,
-    },
-    /// Make a learner that has caught up a voter
-    Promote {
-        /// Its id, or HOST:PORT
-        member: String,
-    },
-    /// Make a voter a learner
-    Demote {
-        /// Its id, or HOST:PORT
-        member: String,
-    },
-    /// Remove a member for good
-    Remove {
-        /// Its id, or HOST:PORT
-        member: String,
-        /// Even if what remains has no quorum
-        #[arg(long)]
-        force: bool,
-    },
-    /// Let a learner take the place of a member
-    Replace {
-        /// The member that goes: its id, or HOST:PORT
-        #[arg(value_name = "OLD_MEMBER")]
-        old: String,
-        /// The learner that comes
-        #[arg(value_name = "NEW_MEMBER")]
-        new: String,
-    },
-    /// Make another voter the leader
-    Transfer {
-        /// Its id, or HOST:PORT
-        member: String,
-    },
+    #[command(flatten)]
+    Change(Change),
     /// Take a snapshot on the node that is asked
     Snapshot,
     /// Compare the states of all replicas at one log index; exits with 1 if they differ
@@ -116,7 +75,8 @@ impl Cluster {
             Verb::Status { watch: None } => self.status(&client, table::status),
             Verb::Health => self.status(&client, |view| table::sentence(view) + "\n"),
             Verb::Digest => self.digest(&client),
-            verb => self.act(&client, request(&client, verb)?),
+            Verb::Snapshot => self.act(&client, (Method::POST, "/v1/snapshot".into(), None)),
+            Verb::Change(change) => self.change(&client, change),
         }
     }
 
@@ -151,12 +111,18 @@ impl Cluster {
         Ok(if view.equal { ExitCode::SUCCESS } else { 1.into() })
     }
 
-    fn act(
-        &self,
-        client: &Client,
-        request: (Method, String, Option<Value>),
-    ) -> Result<ExitCode, Failure> {
-        let (method, path, body) = request;
+    fn change(&self, client: &Client, change: &Change) -> Result<ExitCode, Failure> {
+        let action = change.action(client)?;
+        if !change.is_dry_run() {
+            return self.act(client, request(&action));
+        }
+        let body = Some(json!(action));
+        let preflight: Preflight = client.ask(Method::POST, "/v1/preflight", body)?;
+        self.print(&preflight, Preflight::to_string);
+        Ok(ExitCode::SUCCESS)
+    }
+
+    fn act(&self, client: &Client, (method, path, body): Request) -> Result<ExitCode, Failure> {
         let done: Done = client.ask(method, &path, body)?;
         self.print(&done, |done| format!("{}\n", done.message));
         Ok(ExitCode::SUCCESS)
@@ -183,45 +149,6 @@ fn read_token(file: &PathBuf) -> Result<String, Failure> {
     let text = std::fs::read_to_string(file);
     let text = text.map_err(|error| Failure::new(format!("{}: {error}", file.display())))?;
     Ok(text.trim().to_owned())
-}
-
-/// What changes something, as a request.
-fn request(client: &Client, verb: &Verb) -> Result<(Method, String, Option<Value>), Failure> {
-    let path = |member, rest| id_of(client, member).map(|id| format!("/v1/members/{id}{rest}"));
-    let post = |path: String, body| (Method::POST, path, body);
-    Ok(match verb {
-        Verb::AddLearner { address, rpc, http } => {
-            let body = json!({ "resp": address, "rpc": rpc, "http": http });
-            post("/v1/members".into(), Some(body))
-        }
-        Verb::Promote { member } => post(path(member, "/promote")?, None),
-        Verb::Demote { member } => post(path(member, "/demote")?, None),
-        Verb::Remove { member, force } => {
-            (Method::DELETE, path(member, "?force=")? + &force.to_string(), None)
-        }
-        Verb::Replace { old, new } => {
-            post(path(old, "/replace")?, Some(json!({ "with": id_of(client, new)? })))
-        }
-        Verb::Transfer { member } => {
-            post("/v1/leader/transfer".into(), Some(json!({ "to": id_of(client, member)? })))
-        }
-        Verb::Snapshot => post("/v1/snapshot".into(), None),
-        Verb::Status { .. } | Verb::Health => (Method::GET, "/v1/cluster".into(), None),
-        Verb::Digest => (Method::GET, "/v1/digest".into(), None),
-    })
-}
-
-/// Of a member that is named by its id, or by its address for Redis clients.
-fn id_of(client: &Client, member: &str) -> Result<u64, Failure> {
-    if let Ok(id) = member.parse() {
-        return Ok(id);
-    }
-    let view: ClusterView = client.ask(Method::GET, "/v1/cluster", None)?;
-    match Vec::from_iter(view.members.iter().filter(|it| it.resp == member))[..] {
-        [only] => Ok(only.id),
-        ref all => Err(Failure::new(format!("{} members are at {member}", all.len()))
-            .help("`talus cluster status` shows ids and addresses")),
-    }
 }
 
 fn exit_code(health: Health) -> ExitCode {

@@ -4,6 +4,7 @@
 //! `playground` runs several nodes as child processes. The server itself is given to `run`, so
 //! that nothing here knows what a node is made of.
 
+mod change;
 mod client;
 mod cluster;
 mod configuration;

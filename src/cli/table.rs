@@ -88,6 +88,7 @@ fn state_word(state: State) -> &'static str {
     match state {
         State::Healthy => "healthy",
         State::CatchingUp => "catching up",
+        State::Drained => "drained",
         State::Unreachable => "unreachable",
         State::Refused => "refused",
     }
@@ -120,7 +121,7 @@ fn level(view: &ClusterView) -> String {
 fn next(view: &ClusterView) -> Option<String> {
     let member = |wanted: fn(&&MemberView) -> bool| view.members.iter().find(wanted);
     let votes = |member: &MemberView| matches!(member.role, Role::Leader | Role::Voter);
-    if view.health == Health::NoQuorum && view.quorum.reachable >= view.quorum.needed {
+    if view.health == Health::NoQuorum && view.quorum.holds() {
         return Some("wait for the election".into());
     }
     if let Some(refused) = member(|member| member.state == State::Refused) {
@@ -131,6 +132,9 @@ fn next(view: &ClusterView) -> Option<String> {
         let can_replace = votes(away) && view.health != Health::NoQuorum;
         return Some(format!("start node {}{}", away.id, if can_replace { &replace } else { "" }));
     }
+    if let Some(drained) = member(|member| member.state == State::Drained) {
+        return Some(format!("restart node {0}, or `talus cluster undrain {0}`", drained.id));
+    }
     let learner =
         |member: &&MemberView| member.role == Role::Learner && member.state == State::Healthy;
     member(learner).map(|learner| format!("`talus cluster promote {}`", learner.id))
@@ -139,7 +143,8 @@ fn next(view: &ClusterView) -> Option<String> {
 /// How the cluster is, in one sentence.
 pub fn sentence(view: &ClusterView) -> String {
     let members = view.members.len();
-    let away = view.members.iter().filter(|member| !member.state.takes_part()).count();
+    let is_away = |state: State| !state.takes_part() || state == State::Drained;
+    let away = view.members.iter().filter(|member| is_away(member.state)).count();
     let behind = view.members.iter().filter(|member| member.state == State::CatchingUp).count();
     let quorum = &view.quorum;
     match view.health {
@@ -149,7 +154,7 @@ pub fn sentence(view: &ClusterView) -> String {
         Health::Degraded => {
             format!("degraded: {away} nodes away, {behind} catching up, can lose {}", quorum.spare)
         }
-        Health::NoQuorum if quorum.reachable >= quorum.needed => "no leader yet".into(),
+        Health::NoQuorum if quorum.holds() => "no leader yet".into(),
         Health::NoQuorum => {
             let Quorum { reachable, needed, .. } = quorum;
             format!("no quorum: {reachable} voters are there, {needed} are needed")

@@ -39,7 +39,7 @@ fn value_names(command: &clap::Command) -> Vec<String> {
 
 #[test]
 fn help_names_values_by_what_they_are() {
-    const KINDS: [&str; 19] = [
+    const KINDS: &[&str] = &[
         "ADDRESS...",
         "BOOL",
         "COUNT",
@@ -55,7 +55,6 @@ fn help_names_values_by_what_they_are() {
         "MEMBER",
         "NAME",
         "NEW_MEMBER",
-        "OLD_MEMBER",
         "PORT",
         "SECONDS",
         "URL",
@@ -270,7 +269,10 @@ fn the_first_node_that_can_be_reached_is_asked() {
     assert_eq!(view.members.len(), 3);
     let path = "/v1/members/3/promote";
     let done: Done = client.ask(Method::POST, path, None).expect("it answers");
-    assert_eq!((done.index, fake.asked.lock().pop()), (Some(7), Some(Action::Promote { id: 3 })));
+    assert_eq!(
+        (done.index, fake.asked.lock().pop()),
+        (Some(7), Some(Action::Promote { id: 3, force: false }))
+    );
     let path = "/v1/members/3?force=false";
     let _: Done = client.ask(Method::DELETE, path, None).expect("it answers");
     assert_eq!(fake.asked.lock().pop(), Some(Action::Remove { id: 3, force: false }));

@@ -7,15 +7,17 @@ use std::time::{Duration, Instant};
 use futures::future::join_all;
 use proto::node::v1::StatusRequest;
 use proto::node::v1::cluster_client::ClusterClient;
-use raft::{MembershipError, Node, NodeId, Status};
+use raft::{Node, NodeId, Status};
 use serde::{Deserialize, Serialize};
 
-use super::service::{ask_digest, ask_leader};
-use crate::admin::backend::{
-    Answer, MemberView, NewMember, ReplicaDigest, Role, State, open_members,
-};
+use super::changes;
+use super::orders::{self, Order};
+use super::service::ask_digest;
+use crate::admin::backend::{Answer, MemberView, ReplicaDigest, Role, State, open_members};
 use crate::admin::refusal::Code;
-use crate::admin::{Action, AdminBackend, ClusterFacts, ClusterView, DigestView, Done, Refusal};
+use crate::admin::{
+    Action, AdminBackend, ClusterFacts, ClusterView, DigestView, Done, Preflight, Refusal,
+};
 use crate::commands::feature_level;
 use crate::config::live::Shown;
 use crate::server::{Replica, Server};
@@ -41,6 +43,8 @@ pub(super) struct Report {
     pub(super) level: u32,
     /// Why it serves nobody.
     pub(super) barred: Option<String>,
+    /// Whether it may be stopped at any time.
+    pub(super) drained: bool,
     /// Members of which it has refused a process that lives.
     pub(super) doubles: Vec<NodeId>,
     pub(super) digest: Option<String>,
@@ -70,6 +74,7 @@ pub(super) async fn report(server: &Arc<Server>, replica: &Arc<Replica>, digest_
         requires_password: Some(server.requires_password()),
         level: feature_level(),
         barred: replica.barred().map(|barred| barred.why(&format!("node {}", status.node))),
+        drained: replica.is_drained(),
         doubles: replica.consensus.doubles(),
         ..Report::default()
     };
@@ -111,6 +116,9 @@ impl AdminBackend for Backend {
     fn ready(&self) -> Result<(), String> {
         let replica = self.server.replica.load();
         stay(&replica).map_err(|barred| barred.message)?;
+        if replica.is_drained() {
+            return Err("this node is drained".into());
+        }
         replica.consensus.contact().map_err(|lost| lost.to_string())
     }
 
@@ -122,7 +130,11 @@ impl AdminBackend for Backend {
     }
 
     fn run(&self, action: Action) -> Answer<'_, Done> {
-        Box::pin(run_at_leader(&self.server, action))
+        Box::pin(changes::run_at_leader(&self.server, action))
+    }
+
+    fn preflight(&self, action: Action) -> Answer<'_, Preflight> {
+        Box::pin(orders::ask_leader(&self.server, Order::Preflight { action }))
     }
 
     fn snapshot(&self) -> Answer<'_, Done> {
@@ -158,105 +170,11 @@ impl AdminBackend for Backend {
 
 /// Whether this node has a part in the cluster that clients look for here: what else it knows is out
 /// of date, or of another one.
-fn stay(replica: &Replica) -> Result<(), Refusal> {
+pub(super) fn stay(replica: &Replica) -> Result<(), Refusal> {
     let Some(barred) = replica.barred() else { return Ok(()) };
     let text = barred.why(&format!("node {}", replica.identity.node));
     let help = format!("ask another node; {}", barred.help());
     Err(Refusal::new(Code::Removed, text).help(help))
-}
-
-/// How long an action follows the leadership: it moves once for a leader that is to go itself.
-const FOLLOW_MAX: Duration = Duration::from_secs(15);
-
-/// Runs an action at whoever leads. A leader that has to go first hands over, and whoever leads
-/// then does the rest.
-async fn run_at_leader(server: &Arc<Server>, action: Action) -> Result<Done, Refusal> {
-    const PAUSE: Duration = Duration::from_millis(100);
-    let deadline = crate::clock::now() + FOLLOW_MAX;
-    let mut moved = false;
-    loop {
-        let replica = server.replica.load_full();
-        stay(&replica)?;
-        let ran = match replica.consensus.status().is_leader() {
-            true => run_here(&replica, &action).await,
-            false => ask_leader(&replica, &action).await,
-        };
-        match ran {
-            Err(refusal) if refusal.code == Code::NotLeader && crate::clock::now() < deadline => {
-                moved = true;
-            }
-            // A leader that was replaced in the middle of the change has left the rest to the next.
-            Err(_) if moved && is_done(&action, &replica.consensus.status()) => {
-                return Ok(done(&action, action.member().unwrap_or_default(), &replica));
-            }
-            ran => return ran,
-        }
-        tokio::time::sleep(PAUSE).await;
-    }
-}
-
-/// Runs an action at this node, which must lead.
-pub(super) async fn run_here(replica: &Replica, action: &Action) -> Result<Done, Refusal> {
-    let consensus = &replica.consensus;
-    let ran = match action {
-        Action::AddLearner { member } => consensus.join(node_of(member.clone())).await,
-        Action::Promote { id } => consensus.promote(*id, false).await.map(|()| *id),
-        Action::Demote { id } => consensus.demote(*id, false).await.map(|()| *id),
-        Action::Remove { id, force } => consensus.remove(*id, *force).await.map(|()| *id),
-        Action::Replace { id, with } => consensus.replace(*id, *with, false).await.map(|()| *with),
-        Action::Transfer { to } => consensus.transfer_leader(Some(*to)).await,
-    };
-    Ok(done(action, ran.map_err(refusal)?, replica))
-}
-
-fn done(action: &Action, id: NodeId, replica: &Replica) -> Done {
-    let became = match action {
-        Action::AddLearner { .. } | Action::Demote { .. } => "is a learner",
-        Action::Promote { .. } => "is a voter",
-        Action::Remove { .. } => "is removed",
-        Action::Replace { .. } => "has taken over",
-        Action::Transfer { .. } => "leads",
-    };
-    let index = Some(replica.consensus.status().membership_index);
-    Done { message: format!("node {id} {became}"), id: Some(id), index }
-}
-
-/// Whether the shard is as the action wants it.
-fn is_done(action: &Action, status: &Status) -> bool {
-    let is_voter = |id: &NodeId| status.voters.contains(id);
-    let is_member = |id: &NodeId| status.members.contains_key(id);
-    let is_so = match action {
-        Action::AddLearner { .. } => false,
-        Action::Promote { id } => is_voter(id),
-        Action::Demote { id } => is_member(id) && !is_voter(id),
-        Action::Remove { id, .. } => !is_member(id),
-        Action::Replace { id, with } => !is_member(id) && is_voter(with),
-        Action::Transfer { to } => status.leader == Some(*to),
-    };
-    is_so && !status.is_joint()
-}
-
-fn node_of(member: NewMember) -> Node {
-    let NewMember { resp, rpc, http } = member;
-    Node { resp, rpc, http, replica: false, reserved: true }
-}
-
-fn refusal(error: MembershipError) -> Refusal {
-    use MembershipError as E;
-    let code = match &error {
-        E::NotLeader { .. } => Code::NotLeader,
-        E::UnknownMember(_) => Code::NotFound,
-        E::AlreadyMember(_) | E::AddressTaken { .. } | E::AlreadyVoter(_) | E::NotVoter(_) => {
-            Code::Conflict
-        }
-        E::AddressAnswers { .. } | E::AwaitsSnapshot(_) | E::Refused(_) => Code::Conflict,
-        E::InProgress | E::Behind { .. } => Code::Conflict,
-        E::Replica(_) | E::TooManyVoters | E::LastVoter(_) | E::NoQuorum { .. } => Code::WouldBreak,
-        E::Silent(_) | E::TransferFailed { .. } => Code::WouldBreak,
-        E::Unknown => Code::Timeout,
-        E::Stopped | E::Unavailable => Code::NoLeader,
-    };
-    Refusal::new(code, error.to_string())
 }
 
 /// Asks every member how it is.
@@ -368,6 +286,7 @@ fn member_view(
         state: match lag {
             None => State::Unreachable,
             Some(_) if report.is_some_and(|report| report.barred.is_some()) => State::Refused,
+            Some(_) if report.is_some_and(|report| report.drained) => State::Drained,
             Some(lag) if lag > LAG_MAX => State::CatchingUp,
             Some(_) => State::Healthy,
         },

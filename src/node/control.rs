@@ -57,7 +57,8 @@ pub(super) async fn run(
                 let replica = server.replica.load_full();
                 // It changes nothing here, so no other request waits for it.
                 tokio::spawn(async move {
-                    let done = ask_leader(&replica, &Action::Transfer { to }).await.map(drop);
+                    let done =
+                        ask_leader(&replica, &Action::Transfer { to: Some(to) }).await.map(drop);
                     let _ = answer
                         .send(done.map_err(|it| ReplyError::Raw(format!("ERR {}", it.message))));
                 });

@@ -263,7 +263,9 @@ pub(super) async fn become_voter(server: Arc<Server>) {
         // Whatever the refusal, it asks again. Success is noted at once, or it would undo a demotion that follows.
         if !replica.is_joining()
             || status.voters.contains(&me)
-            || super::service::ask_leader(&replica, &Action::Promote { id: me }).await.is_ok()
+            || super::service::ask_leader(&replica, &Action::Promote { id: me, force: false })
+                .await
+                .is_ok()
         {
             replica.joined();
         }

@@ -7,13 +7,16 @@
 //! REPLICAOF replaces the life and with it the replica; connections and ports stay.
 
 mod backend;
+mod changes;
 mod control;
 mod disk;
+mod drain;
 mod events;
 mod evict;
 mod join;
 mod level;
 mod objection;
+mod orders;
 mod parts;
 mod priority;
 mod reclaim;

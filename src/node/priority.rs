@@ -1,4 +1,4 @@
-//! Keeps consensus to `node.priority`, and hands leadership over if that is 0.
+//! Keeps consensus to `node.priority`, or to 0 while the node is drained, and hands leadership over at 0.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,8 @@ const PAUSE: Duration = Duration::from_secs(1);
 pub(super) async fn run(server: Arc<Server>) {
     loop {
         let consensus = server.replica.load().consensus.clone();
-        let priority = server.config.now().node.priority;
+        let is_drained = server.replica.load().is_drained();
+        let priority = if is_drained { 0 } else { server.config.now().node.priority };
         consensus.stand_by(priority);
         if priority == 0
             && consensus.status().is_leader()

@@ -17,6 +17,8 @@ pub(super) fn source(server: &Arc<Server>) -> Source {
 fn samples(server: &Server) -> Vec<Sample> {
     let replica = server.replica.load_full();
     let mut samples = consensus(&replica.consensus.status());
+    let drained = f64::from(u8::from(replica.is_drained()));
+    samples.push(Sample::new("drained", "1 while this node is drained", drained));
     samples.extend(log(&replica.wal.stats()));
     samples.extend(store(&replica.current.load().stats()));
     samples.push(Sample::new(

@@ -16,13 +16,13 @@ use serde::de::DeserializeOwned;
 use tokio::task::coop;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::backend;
+use super::{backend, changes, orders};
 use crate::admin::{Action, DigestView, Done, Refusal, refusal::Code};
 use crate::router::ForwardStream;
 use crate::server::{MonitorStream, Replica, Server, serve_monitor};
 use crate::threads::Place;
 
-/// The verb of the one administrative request that is no [`Action`].
+/// The verb of the administrative request for digests.
 const DIGEST: &str = "digest";
 
 /// The service.
@@ -77,17 +77,9 @@ impl Cluster for ClusterService {
     }
 
     async fn admin(&self, request: Request<AdminRequest>) -> Answer<AdminReply> {
-        let request = request.into_inner();
-        let replica = self.server.replica.load_full();
-        if request.verb == DIGEST {
-            let server = Arc::clone(&self.server);
-            let digest = async move { answer(backend::digest(&server).await) };
-            let digest = self.server.threads.at(Place::Clients).spawn(digest).await;
-            return digest.map_err(|error| Status::internal(error.to_string()));
-        }
-        let action: Action = serde_json::from_slice(&request.body)
-            .map_err(|error| Status::invalid_argument(error.to_string()))?;
-        Ok(answer(backend::run_here(&replica, &action).await))
+        let answered = administer(Arc::clone(&self.server), request.into_inner());
+        let answered = self.server.threads.at(Place::Clients).spawn(answered).await;
+        answered.map_err(|error| Status::internal(error.to_string()))?
     }
 
     async fn status(&self, request: Request<StatusRequest>) -> Answer<StatusReply> {
@@ -154,6 +146,17 @@ async fn tell_all(
     Ok(())
 }
 
+async fn administer(server: Arc<Server>, request: AdminRequest) -> Answer<AdminReply> {
+    fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, Status> {
+        serde_json::from_slice(body).map_err(|error| Status::invalid_argument(error.to_string()))
+    }
+    Ok(match request.verb.as_str() {
+        DIGEST => answer(backend::digest(&server).await),
+        orders::VERB => answer(orders::receive(&server, read(&request.body)?).await),
+        _ => answer(changes::run_here(&server, &read(&request.body)?).await),
+    })
+}
+
 fn answer(outcome: Result<impl Serialize, Refusal>) -> Response<AdminReply> {
     let (status, body) = match outcome {
         Ok(done) => (200, serde_json::to_vec(&done)),
@@ -210,12 +213,19 @@ const CHANGE_MAX: Duration = Duration::from_secs(90);
 /// How long an election is waited for.
 const ELECTION_MAX: Duration = Duration::from_secs(3);
 
-/// The status once somebody leads, or after a moment without.
-async fn led(replica: &Replica) -> raft::Status {
+fn no_leader(why: String) -> Refusal {
+    Refusal::new(Code::NoLeader, why)
+        .help("a leader needs a quorum of voters: `talus cluster status` shows who is missing")
+}
+
+/// Who leads, and where; an election is waited for.
+pub(super) async fn leader(replica: &Replica) -> Result<(NodeId, Node), Refusal> {
     let mut status = replica.consensus.watch();
     let led = status.wait_for(|status| status.leader.is_some());
     let _ = tokio::time::timeout(ELECTION_MAX, led).await;
-    replica.consensus.status()
+    let status = replica.consensus.status();
+    let leader = status.leader.zip(status.leader_node().cloned());
+    leader.ok_or_else(|| no_leader("there is no leader now".into()))
 }
 
 /// Has the leader do it, wherever that is.
@@ -235,22 +245,35 @@ async fn call_leader<T: DeserializeOwned>(
     request: AdminRequest,
     limit: Duration,
 ) -> Result<T, Refusal> {
-    const HELP: &str =
-        "a leader needs a quorum of voters: `talus cluster status` shows who is missing";
-    let no_leader = |why: String| Refusal::new(Code::NoLeader, why).help(HELP);
-    let status = led(replica).await;
-    let leader = status.leader_node().ok_or_else(|| no_leader("there is no leader now".into()))?;
+    let (_, leader) = leader(replica).await?;
+    let silent = no_leader(format!("the last known leader, at {}, does not answer", leader.resp));
+    call(replica, &leader, request, limit, silent).await
+}
+
+/// What a member says to an administrative request; `silent` if it cannot be asked.
+pub(super) async fn call<T: DeserializeOwned>(
+    replica: &Replica,
+    node: &Node,
+    request: AdminRequest,
+    limit: Duration,
+    silent: Refusal,
+) -> Result<T, Refusal> {
+    let about = |code, what: &str| Refusal::new(code, format!("the node at {} {what}", node.resp));
     let unreachable = |why: String| {
-        tracing::debug!(why, "the leader was not reached");
-        no_leader(format!("the last known leader, at {}, does not answer", leader.resp))
+        tracing::debug!(why, "a member was not reached");
+        silent.clone()
     };
-    let channel = replica.peers.channel(leader).map_err(|e| unreachable(e.to_string()))?;
+    let channel = replica.peers.channel(node).map_err(|e| unreachable(e.to_string()))?;
     let mut client = ClusterClient::new(channel);
-    let reply = tokio::time::timeout(limit, client.admin(request))
-        .await
-        .map_err(|_| Refusal::new(Code::Timeout, "the leader did not answer in time"))?
-        .map_err(|status| unreachable(status.message().to_owned()))?
-        .into_inner();
+    let reply = match tokio::time::timeout(limit, client.admin(request)).await {
+        Ok(Ok(reply)) => reply.into_inner(),
+        Ok(Err(status)) if status.code() == tonic::Code::InvalidArgument => {
+            let older = about(Code::Conflict, "runs an older version, which cannot do this");
+            return Err(older.help("upgrade it first"));
+        }
+        Ok(Err(status)) => return Err(unreachable(status.message().to_owned())),
+        Err(_) => return Err(about(Code::Timeout, "did not answer in time")),
+    };
     let malformed = |e: serde_json::Error| unreachable(e.to_string());
     if reply.status == 200 {
         return serde_json::from_slice(&reply.body).map_err(malformed);

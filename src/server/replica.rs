@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
@@ -39,6 +40,7 @@ pub struct Replica {
     life: Mutex<Life>,
     held_up_by: Mutex<Vec<NodeId>>,
     barred: ArcSwapOption<Barred>,
+    drained: AtomicBool,
 }
 
 impl Replica {
@@ -65,6 +67,7 @@ impl Replica {
             life: Mutex::new(life),
             held_up_by: Mutex::default(),
             barred: ArcSwapOption::empty(),
+            drained: AtomicBool::default(),
         }
     }
 
@@ -112,6 +115,16 @@ impl Replica {
     /// It serves again.
     pub fn unbar(&self) {
         self.barred.store(None);
+    }
+
+    /// Whether an operator is about to stop this node.
+    pub fn is_drained(&self) -> bool {
+        self.drained.load(Ordering::Relaxed)
+    }
+
+    /// Takes note of that.
+    pub fn set_drained(&self, drained: bool) {
+        self.drained.store(drained, Ordering::Relaxed);
     }
 
     /// Whether clients may be served here.

@@ -212,6 +212,19 @@ impl Node {
         ureq::get(url_at(self.port, path)).call().unwrap().body_mut().read_json().unwrap()
     }
 
+    /// Whether HTTP says that clients should be sent here.
+    pub fn is_ready(&self) -> bool {
+        ureq::get(url_at(self.port, "/health/ready")).call().is_ok()
+    }
+
+    /// Fails unless `talus cluster ARGS` exits with `code` and says all of `words`.
+    #[track_caller]
+    pub fn expect(&self, args: &[&str], code: i32, words: &[&str]) {
+        let (found, text) = self.cli(args);
+        let is_said = words.iter().all(|word| text.contains(word));
+        assert!(found == code && is_said, "{args:?} exits with {found}: {text}");
+    }
+
     /// What it says of its cluster, if it answers soon.
     fn status(&self) -> Option<serde_json::Value> {
         const PATIENCE: Duration = Duration::from_secs(3);

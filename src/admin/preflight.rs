@@ -1,0 +1,57 @@
+//! What a change would do to the quorum, said before it is made.
+
+use super::backend::{Action, ClusterFacts, MemberView, Quorum, State};
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use utoipa::ToSchema;
+
+/// What an action would do now.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Preflight {
+    /// In one sentence.
+    #[schema(example = "node 3 would be removed")]
+    pub message: String,
+    /// The quorum now. For a drain, members that are drained count as away.
+    pub before: Quorum,
+    /// The quorum afterwards.
+    pub after: Quorum,
+    /// What is lost because it is forced: without force it would be refused for that.
+    pub loss: Option<String>,
+}
+
+impl Preflight {
+    /// Of an action in a cluster with these facts.
+    pub fn of(action: &Action, mut facts: ClusterFacts, message: String) -> Preflight {
+        let is_drain = matches!(action, Action::Drain { .. } | Action::Undrain { .. });
+        let there =
+            |it: &MemberView| it.state.takes_part() && !(is_drain && it.state == State::Drained);
+        let before = facts.quorum(there);
+        let (goes, comes) = action.votes();
+        for voters in &mut facts.voter_sets {
+            voters.retain(|id| ![goes, comes].contains(&Some(*id)));
+            voters.extend(comes);
+        }
+        let after = facts.quorum(|member| match *action {
+            Action::Drain { id, .. } if id == member.id => false,
+            Action::Undrain { id } if id == member.id => member.state.takes_part(),
+            _ => there(member),
+        });
+        Preflight { message, before, after, loss: None }
+    }
+}
+
+impl fmt::Display for Preflight {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Preflight { message, before, after, loss } = self;
+        writeln!(f, "{message}\n now:        {before}\n afterwards: {after}")?;
+        loss.iter().try_for_each(|loss| writeln!(f, " ! {loss}"))
+    }
+}
+
+impl fmt::Display for Quorum {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Quorum { voters, needed, reachable, spare } = self;
+        write!(f, "{reachable} of {voters} voters there, {needed} needed: ")?;
+        if self.holds() { write!(f, "can lose {spare}") } else { f.write_str("no quorum") }
+    }
+}
