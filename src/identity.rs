@@ -4,7 +4,7 @@
 //! DATA/               locked by the running process
 //! DATA/CURRENT        names the life in use
 //! DATA/RESERVE        room for when the disk is full
-//! DATA/life-N/        one membership in one cluster: IDENTITY, PEERS, log/, shard-0/
+//! DATA/life-N/        one membership in one cluster: IDENTITY, PEERS, MARKS, log/, shard-0/
 //! ```
 //! A node that joins another cluster (REPLICAOF) or leaves one with its data begins a new life in
 //! a directory of its own; switching is one atomic rename, so that a crash leaves one of the two.
@@ -47,6 +47,17 @@ pub struct Identity {
     pub replica: bool,
     /// The id of its log, from the first opening on; see [`raft::log::Wal::id`].
     pub log: Option<u32>,
+    /// What has been found out about it. In a file of its own, which few nodes ever have.
+    #[serde(skip)]
+    pub marks: Marks,
+}
+
+/// What a node must not forget over a restart, although no log has it. JSON, for an operator may have to read it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Marks {
+    /// Where its data was found to differ from the majority's.
+    pub diverged: Option<String>,
 }
 
 impl Identity {
@@ -54,8 +65,8 @@ impl Identity {
     pub fn new(cluster: ClusterId, node: NodeId, cluster_name: String) -> Self {
         let cluster = cluster.0;
         let (joining, replica, log) = (false, false, None);
-        let starts = Starts::default();
-        Self { cluster, node, cluster_name, starts, joining, replica, log }
+        let (starts, marks) = (Starts::default(), Marks::default());
+        Self { cluster, node, cluster_name, starts, joining, replica, log, marks }
     }
 
     /// The cluster.
@@ -139,7 +150,8 @@ impl DataDir {
     pub fn life(&self) -> Result<Option<Life>, DataError> {
         let Some(number) = self.current()? else { return Ok(None) };
         let dir = self.path.join(format!("life-{number}"));
-        let (identity, birth) = read_identity(&dir.join("IDENTITY"))?;
+        let (mut identity, birth) = read_identity(&dir.join("IDENTITY"))?;
+        identity.marks = read_marks(dir.join("MARKS"))?;
         Ok(Some(Life { dir, number, identity, birth }))
     }
 
@@ -289,7 +301,7 @@ impl Life {
         Ok(())
     }
 
-    /// Writes who the node is: version, CRC32, then identity and birth in bincode.
+    /// Writes who the node is: version, CRC32, then identity and birth in bincode; and its marks, if any.
     ///
     /// # Errors
     /// Those of the file system.
@@ -301,7 +313,17 @@ impl Life {
             .map_err(|_| DataError::Damaged(path.clone()))?;
         record.extend_from_slice(&crc32fast::hash(&encoded).to_le_bytes());
         record.extend_from_slice(&encoded);
-        replace_file(&path, &record).map_err(|source| DataError::Io { path, source })
+        replace_file(&path, &record).map_err(|source| DataError::Io { path, source })?;
+        self.save_marks()
+    }
+
+    fn save_marks(&self) -> Result<(), DataError> {
+        let (path, marks) = (self.dir.join("MARKS"), &self.identity.marks);
+        if *marks == Marks::default() {
+            return Ok(());
+        }
+        let text = serde_json::json!(marks).to_string();
+        replace_file(&path, text.as_bytes()).map_err(|source| DataError::Io { path, source })
     }
 
     /// Counts a start of the node, whose log is `log` from now on.
@@ -312,6 +334,14 @@ impl Life {
         self.identity.log = Some(log);
         self.identity.starts.count(now_us);
         self.save()
+    }
+}
+
+fn read_marks(path: PathBuf) -> Result<Marks, DataError> {
+    match std::fs::read(&path) {
+        Ok(text) => serde_json::from_slice(&text).map_err(|_| DataError::Damaged(path)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Marks::default()),
+        Err(source) => Err(DataError::Io { path, source }),
     }
 }
 

@@ -168,6 +168,10 @@ group! {
         snapshots_taken,
         /// Snapshots sent to this node and installed
         snapshots_received,
+        /// Slots that this node, as the leader, has found equal on all members
+        slots_verified,
+        /// Times it has found that replicas differ
+        verifications_failed,
         /// Changes of leader seen
         leader_changes,
         /// Messages of PUBLISH that another node was not sent, counted for each node, and changes of keys whose

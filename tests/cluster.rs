@@ -66,6 +66,8 @@ mod upgrade;
 mod usage;
 #[path = "cluster/users.rs"]
 mod users;
+#[path = "cluster/verify.rs"]
+mod verify;
 
 use std::time::Duration;
 

@@ -7,7 +7,7 @@ use super::refusal::Refusal;
 use crate::config::live::Shown;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
-use std::ops::Not;
+use std::ops::{Not, Range};
 use utoipa::ToSchema;
 
 /// An answer that takes its time.
@@ -28,6 +28,8 @@ pub trait AdminBackend: Send + Sync + 'static {
     fn snapshot(&self) -> Answer<'_, Done>;
     /// The digest of the state of every replica at one log index.
     fn digest(&self) -> Answer<'_, DigestView>;
+    /// The same of some slots; replicas that differ from a majority of the voters are taken out of service.
+    fn verify(&self, slots: Range<u16>) -> Answer<'_, DigestView>;
     /// All metrics in the text format of Prometheus.
     fn metrics(&self) -> String;
     /// The configuration of this node.
@@ -96,6 +98,11 @@ pub enum Action {
         /// Which.
         id: u64,
     },
+    /// Has a member that has diverged drop its data and join again, under a new id.
+    Rebuild {
+        /// Which.
+        id: u64,
+    },
 }
 
 impl Action {
@@ -109,7 +116,8 @@ impl Action {
             | Action::Remove { id, .. }
             | Action::Replace { with: id, .. }
             | Action::Drain { id, .. }
-            | Action::Undrain { id } => Some(id),
+            | Action::Undrain { id }
+            | Action::Rebuild { id } => Some(id),
         }
     }
 
@@ -117,7 +125,9 @@ impl Action {
     pub fn votes(&self) -> (Option<u64>, Option<u64>) {
         match *self {
             Action::Promote { id, .. } => (None, Some(id)),
-            Action::Demote { id, .. } | Action::Remove { id, .. } => (Some(id), None),
+            Action::Demote { id, .. } | Action::Remove { id, .. } | Action::Rebuild { id } => {
+                (Some(id), None)
+            }
             Action::Replace { id, with, .. } => (Some(id), Some(with)),
             _ => (None, None),
         }
@@ -203,6 +213,8 @@ pub enum State {
     Unreachable,
     /// It answers, and may not take part: the warnings say why.
     Refused,
+    /// Its data differs from the majority's, so it takes no part.
+    Diverged,
 }
 
 impl State {
@@ -418,6 +430,10 @@ pub struct DigestView {
     pub index: u64,
     /// Whether every replica that answered has the same state.
     pub equal: bool,
+    /// Replicas whose digest is not the one that a majority of the voters has. Without such a majority nobody
+    /// is named.
+    #[serde(default)]
+    pub diverged: Vec<u64>,
     /// Every member.
     pub replicas: Vec<ReplicaDigest>,
 }
@@ -434,11 +450,20 @@ pub struct ReplicaDigest {
 }
 
 impl DigestView {
-    /// Compares what the replicas answered.
-    pub fn of(index: u64, replicas: Vec<ReplicaDigest>) -> DigestView {
+    /// Compares what the replicas answered; `voter_sets` as in [`ClusterFacts`].
+    pub fn of(index: u64, replicas: Vec<ReplicaDigest>, voter_sets: &[Vec<u64>]) -> DigestView {
         let mut digests = replicas.iter().filter_map(|replica| replica.digest.as_deref());
         let first = digests.next();
         let equal = digests.all(|digest| Some(digest) == first);
-        DigestView { index, equal, replicas }
+        let has_majority = |digest: &&String| {
+            let alike = replicas.iter().filter(|it| it.digest.as_ref() == Some(digest));
+            let alike: Vec<u64> = alike.map(|replica| replica.id).collect();
+            !voter_sets.is_empty() && voter_sets.iter().all(|voters| quorum(voters, &alike).holds())
+        };
+        let right = replicas.iter().filter_map(|it| it.digest.as_ref()).find(has_majority);
+        let differs =
+            |it: &&ReplicaDigest| it.digest.as_ref().zip(right).is_some_and(|(a, b)| a != b);
+        let diverged = replicas.iter().filter(differs).map(|replica| replica.id).collect();
+        DigestView { index, equal, diverged, replicas }
     }
 }

@@ -12,6 +12,7 @@ use axum::routing::{delete, get, post};
 use axum::{Json, Router};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
+use storage::SLOTS;
 use utoipa::{IntoParams, OpenApi, ToSchema};
 
 type Backend = State<Arc<dyn AdminBackend>>;
@@ -40,10 +41,12 @@ pub fn guarded() -> Router<Arc<dyn AdminBackend>> {
         .route("/v1/members/{id}/replace", post(replace))
         .route("/v1/members/{id}/drain", post(drain))
         .route("/v1/members/{id}/undrain", post(undrain))
+        .route("/v1/members/{id}/rebuild", post(rebuild))
         .route("/v1/leader/transfer", post(transfer))
         .route("/v1/preflight", post(preflight))
         .route("/v1/snapshot", post(snapshot))
         .route("/v1/digest", get(digest))
+        .route("/v1/verify", post(verify))
         .route("/v1/config", get(config))
 }
 
@@ -63,10 +66,12 @@ pub fn guarded() -> Router<Arc<dyn AdminBackend>> {
         replace,
         drain,
         undrain,
+        rebuild,
         transfer,
         preflight,
         snapshot,
         digest,
+        verify,
         config,
     )
 )]
@@ -106,6 +111,17 @@ pub struct Force {
     /// Even if it would be refused to protect the quorum; the answer says what is lost.
     #[serde(default)]
     force: bool,
+}
+
+/// Which keys are compared.
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct Slots {
+    /// The first slot; 0 if left out.
+    first: Option<u16>,
+    /// The last one; 16383 if left out.
+    last: Option<u16>,
 }
 
 /// Whether the process runs.
@@ -236,6 +252,17 @@ async fn undrain(State(backend): Backend, id: Member) -> Output<Done> {
     run(&backend, Action::Undrain { id: id?.0 }).await
 }
 
+/// Has a member that has diverged drop its data and join again, under a new id.
+#[utoipa::path(post, path = "/v1/members/{id}/rebuild", params(("id" = u64, Path)), responses(
+    (status = 200, body = Done),
+    (status = 404, body = Refusal),
+    (status = 409, body = Refusal),
+    (status = 503, body = Refusal),
+))]
+async fn rebuild(State(backend): Backend, id: Member) -> Output<Done> {
+    run(&backend, Action::Rebuild { id: id?.0 }).await
+}
+
 /// Makes another voter the leader.
 #[utoipa::path(post, path = "/v1/leader/transfer", request_body = Transferee, responses(
     (status = 200, body = Done),
@@ -277,6 +304,26 @@ async fn snapshot(State(backend): Backend) -> Output<Done> {
 ))]
 async fn digest(State(backend): Backend) -> Output<DigestView> {
     Ok(Json(backend.digest().await?))
+}
+
+/// Compares the replicas, and takes those out of service that differ from a majority of the voters.
+#[utoipa::path(post, path = "/v1/verify", params(Slots), responses(
+    (status = 200, body = DigestView),
+    (status = 400, body = Refusal),
+    (status = 503, body = Refusal),
+))]
+async fn verify(
+    State(backend): Backend,
+    slots: Result<Query<Slots>, QueryRejection>,
+) -> Output<DigestView> {
+    let Slots { first, last } = slots?.0;
+    let (first, last) = (first.unwrap_or(0), last.unwrap_or(SLOTS - 1));
+    if first > last || last >= SLOTS {
+        let refusal =
+            Refusal::new(Code::BadRequest, format!("there are no slots {first} to {last}"));
+        return Err(refusal.help(format!("slots go from 0 to {}", SLOTS - 1)));
+    }
+    Ok(Json(backend.verify(first..last + 1).await?))
 }
 
 /// Every setting of this node, its value and where that comes from.

@@ -91,7 +91,11 @@ impl AdminBackend for Fake {
     }
 
     fn digest(&self) -> Answer<'_, DigestView> {
-        async { Ok(DigestView::of(7, Vec::new())) }.boxed()
+        async { Ok(DigestView::of(7, Vec::new(), &[])) }.boxed()
+    }
+
+    fn verify(&self, _: std::ops::Range<u16>) -> Answer<'_, DigestView> {
+        self.digest()
     }
 
     fn metrics(&self) -> String {
@@ -208,6 +212,8 @@ async fn bad_input_is_refused_with_a_reason() {
         ("DELETE /v1/members/3?farce=true", "", 400, "bad_request"),
         ("POST /v1/leader/transfer", r#"{"to": -1}"#, 400, "bad_request"),
         ("GET /v1/leader/transfer", "", 400, "bad_request"),
+        ("POST /v1/verify?first=9&last=8", "", 400, "bad_request"),
+        ("POST /v1/verify?last=16384", "", 400, "bad_request"),
         ("GET /v2", "", 404, "not_found"),
     ];
     for (line, body, status, code) in cases {
@@ -300,7 +306,7 @@ async fn every_path_is_described() {
     let (_, description) = server.ask("GET /api/openapi.json", "").await;
     let paths = description["paths"].as_object().expect("paths");
     let verbs: usize = paths.values().filter_map(Value::as_object).map(serde_json::Map::len).sum();
-    assert_eq!((paths.len(), verbs), (16, 16));
+    assert_eq!((paths.len(), verbs), (18, 18));
     for path in paths.keys() {
         let path = path.replace("{id}", "3");
         let statuses = [
@@ -353,18 +359,33 @@ fn the_level_is_held_up_by_those_who_know_no_higher_one() {
     assert!(held_up([Some(3), Some(4), Some(3)]).is_empty());
 }
 
+/// Of members 1, 2 …, with a letter for each digest; `-` has not answered.
+fn compared(digests: &str, voter_sets: &[Vec<u64>]) -> DigestView {
+    let replica = |(id, digest): (u64, char)| ReplicaDigest {
+        id,
+        digest: (digest != '-').then(|| digest.into()),
+        error: (digest == '-').then(|| "away".into()),
+    };
+    DigestView::of(7, (1..).zip(digests.chars()).map(replica).collect(), voter_sets)
+}
+
 #[test]
 fn digests_are_equal_if_all_that_answered_agree() {
-    let of = |digests: &[Option<&str>]| {
-        let replica = |(id, digest): (u64, &Option<&str>)| ReplicaDigest {
-            id,
-            digest: digest.map(String::from),
-            error: digest.is_none().then(|| "away".into()),
-        };
-        DigestView::of(7, (1..).zip(digests).map(replica).collect()).equal
-    };
-    assert!(of(&[Some("a"), Some("a"), None]));
-    assert!(!of(&[Some("a"), None, Some("b")]));
+    assert!(compared("aa-", &[]).equal);
+    assert!(!compared("a-b", &[]).equal);
+}
+
+#[test]
+fn only_a_majority_of_the_voters_condemns() {
+    let three = [vec![1, 2, 3]];
+    assert_eq!(compared("baa", &three).diverged, [1]);
+    assert_eq!(compared("aa-b", &three).diverged, [4]);
+    assert_eq!(compared("aabbb", &three).diverged, [3, 4, 5], "learners do not count");
+    for digests in ["aaa", "a-b", "abc", "a-baa"] {
+        assert!(compared(digests, &three).diverged.is_empty(), "{digests}");
+    }
+    assert!(compared("ab", &[vec![1, 2]]).diverged.is_empty());
+    assert!(compared("aabbb", &[vec![1, 2, 3], vec![3, 4, 5]]).diverged.is_empty());
 }
 
 #[test]

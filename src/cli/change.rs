@@ -50,6 +50,8 @@ pub enum Change {
     Drain(Risky),
     /// Make a member that was drained ready again
     Undrain(Target),
+    /// Have a member that has diverged drop its data and join again, under a new id
+    Rebuild(Target),
 }
 
 #[derive(Args)]
@@ -82,7 +84,7 @@ impl Change {
             Self::AddLearner { trial, .. } | Self::Transfer { trial, .. } => trial,
             Self::Promote(it) | Self::Demote(it) | Self::Remove(it) => &it.target.trial,
             Self::Drain(it) | Self::Replace { old: it, .. } => &it.target.trial,
-            Self::Undrain(target) => &target.trial,
+            Self::Undrain(target) | Self::Rebuild(target) => &target.trial,
         };
         trial.dry_run
     }
@@ -106,6 +108,7 @@ impl Change {
             }
             Self::Drain(it) => Action::Drain { id: id(&it.target.member)?, force: it.force },
             Self::Undrain(target) => Action::Undrain { id: id(&target.member)? },
+            Self::Rebuild(target) => Action::Rebuild { id: id(&target.member)? },
         })
     }
 }
@@ -128,6 +131,7 @@ pub fn request(action: &Action) -> Request {
         }
         Action::Drain { id, .. } => post(id, "drain", None),
         Action::Undrain { id } => post(id, "undrain", None),
+        Action::Rebuild { id } => post(id, "rebuild", None),
     }
 }
 

@@ -4,6 +4,7 @@ use super::change::{Change, Request, request};
 use super::client::Client;
 use super::failure::Failure;
 use super::table::{self, Align};
+use super::verify::Verified;
 use crate::admin::Preflight;
 use crate::admin::backend::{ClusterView, DigestView, Done, Health, ReplicaDigest};
 use crate::config::Config;
@@ -64,6 +65,9 @@ enum Verb {
     Snapshot,
     /// Compare the states of all replicas at one log index; exits with 1 if they differ
     Digest,
+    /// The same, range of slots by range, and take replicas out of service that differ from a majority of the
+    /// voters; exits with 1 if any differ, with 2 if some could not be compared
+    Verify,
 }
 
 impl Cluster {
@@ -75,6 +79,7 @@ impl Cluster {
             Verb::Status { watch: None } => self.status(&client, table::status),
             Verb::Health => self.status(&client, |view| table::sentence(view) + "\n"),
             Verb::Digest => self.digest(&client),
+            Verb::Verify => self.verify(&client),
             Verb::Snapshot => self.act(&client, (Method::POST, "/v1/snapshot".into(), None)),
             Verb::Change(change) => self.change(&client, change),
         }
@@ -109,6 +114,12 @@ impl Cluster {
         let view: DigestView = client.ask(Method::GET, "/v1/digest", None)?;
         self.print(&view, digest_table);
         Ok(if view.equal { ExitCode::SUCCESS } else { 1.into() })
+    }
+
+    fn verify(&self, client: &Client) -> Result<ExitCode, Failure> {
+        let verified = Verified::by(client)?;
+        self.print(&verified, Verified::text);
+        Ok(verified.exit_code())
     }
 
     fn change(&self, client: &Client, change: &Change) -> Result<ExitCode, Failure> {

@@ -16,6 +16,7 @@ pub mod startup;
 mod table;
 #[cfg(test)]
 mod tests;
+mod verify;
 
 use clap::{Parser, Subcommand};
 pub use failure::Failure;

@@ -91,6 +91,7 @@ fn state_word(state: State) -> &'static str {
         State::Drained => "drained",
         State::Unreachable => "unreachable",
         State::Refused => "refused",
+        State::Diverged => "DIVERGED",
     }
 }
 
@@ -123,6 +124,9 @@ fn next(view: &ClusterView) -> Option<String> {
     let votes = |member: &MemberView| matches!(member.role, Role::Leader | Role::Voter);
     if view.health == Health::NoQuorum && view.quorum.holds() {
         return Some("wait for the election".into());
+    }
+    if let Some(diverged) = member(|member| member.state == State::Diverged) {
+        return Some(format!("`talus cluster rebuild {}`", diverged.id));
     }
     if let Some(refused) = member(|member| member.state == State::Refused) {
         return Some(format!("`talus cluster remove {}`, and let it join again", refused.id));

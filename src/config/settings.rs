@@ -347,6 +347,9 @@ settings! {
         change_timeout_ms: Millis = "10000" .within(100, 600_000);
         /// How long a transfer of leadership may take. Writes wait meanwhile.
         transfer_timeout_ms: Millis = "5000" .within(100, 60_000);
+        /// The leader compares all data of all replicas once in this time, a few slots at a time, and
+        /// takes one out of service that differs from the majority; 0 is never.
+        verify_interval_s: Seconds = "86400" .within(0, 31_536_000).live();
     }
     /// The keyspace on disk and in memory.
     storage: Storage {

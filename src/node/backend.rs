@@ -1,25 +1,28 @@
 //! Administration of this node, behind HTTP and gRPC.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::future::join_all;
 use proto::node::v1::StatusRequest;
 use proto::node::v1::cluster_client::ClusterClient;
 use raft::{Node, NodeId, Status};
 use serde::{Deserialize, Serialize};
+use storage::SLOTS;
 
-use super::changes;
 use super::orders::{self, Order};
 use super::service::ask_digest;
-use crate::admin::backend::{Answer, MemberView, ReplicaDigest, Role, State, open_members};
+use super::{changes, verify};
+use crate::admin::backend::{Answer, MemberView, Role, State, open_members};
 use crate::admin::refusal::Code;
 use crate::admin::{
     Action, AdminBackend, ClusterFacts, ClusterView, DigestView, Done, Preflight, Refusal,
 };
 use crate::commands::feature_level;
 use crate::config::live::Shown;
+use crate::identity::Marks;
 use crate::server::{Replica, Server};
 
 /// What a node says about itself to another.
@@ -43,6 +46,8 @@ pub(super) struct Report {
     pub(super) level: u32,
     /// Why it serves nobody.
     pub(super) barred: Option<String>,
+    /// What it must not forget.
+    pub(super) marks: Marks,
     /// Whether it may be stopped at any time.
     pub(super) drained: bool,
     /// Members of which it has refused a process that lives.
@@ -74,12 +79,13 @@ pub(super) async fn report(server: &Arc<Server>, replica: &Arc<Replica>, digest_
         requires_password: Some(server.requires_password()),
         level: feature_level(),
         barred: replica.barred().map(|barred| barred.why(&format!("node {}", status.node))),
+        marks: replica.marked().marks,
         drained: replica.is_drained(),
         doubles: replica.consensus.doubles(),
         ..Report::default()
     };
     if digest_at > 0 {
-        match server.digests.at(replica, digest_at).await {
+        match replica.digest(digest_at, 0..SLOTS).await {
             Ok(digest) => report.digest = digest,
             Err(reason) => report.error = Some(reason),
         }
@@ -153,10 +159,14 @@ impl AdminBackend for Backend {
             let replica = self.server.replica.load_full();
             stay(&replica)?;
             match replica.consensus.status().is_leader() {
-                true => digest(&self.server).await,
+                true => verify::digest(&self.server).await,
                 false => ask_digest(&replica).await,
             }
         })
+    }
+
+    fn verify(&self, slots: Range<u16>) -> Answer<'_, DigestView> {
+        Box::pin(orders::ask_leader(&self.server, Order::Verify { slots }))
     }
 
     fn metrics(&self) -> String {
@@ -181,7 +191,7 @@ pub(super) fn stay(replica: &Replica) -> Result<(), Refusal> {
 pub(super) async fn facts(server: &Arc<Server>) -> ClusterFacts {
     let replica = server.replica.load_full();
     let status = replica.consensus.status();
-    let asked = status.members.iter().map(|(id, node)| ask(server, &replica, *id, node, 0));
+    let asked = status.members.iter().map(|(id, node)| ask(server, &replica, *id, node));
     let reports: BTreeMap<NodeId, Asked> = join_all(asked).await.into_iter().collect();
     let committed = reports.values().filter_map(|a| a.report.as_ref().ok()).map(|r| r.committed);
     let committed = committed.max().unwrap_or(0).max(status.committed);
@@ -200,10 +210,14 @@ pub(super) async fn facts(server: &Arc<Server>) -> ClusterFacts {
         committed,
         level: replica.level(),
         commit_p99_us: commit_p99_us(server),
-        voter_sets: status.voter_sets.iter().map(|set| set.iter().copied().collect()).collect(),
+        voter_sets: voter_sets(&status),
         warnings,
         members,
     }
+}
+
+pub(super) fn voter_sets(status: &Status) -> Vec<Vec<NodeId>> {
+    status.voter_sets.iter().map(|set| set.iter().copied().collect()).collect()
 }
 
 /// What the members say that somebody should look at.
@@ -235,15 +249,13 @@ async fn ask(
     replica: &Arc<Replica>,
     id: NodeId,
     node: &Node,
-    digest_at: u64,
 ) -> (NodeId, Asked) {
     if id == replica.identity.node {
-        let report = Ok(report(server, replica, digest_at).await);
+        let report = Ok(report(server, replica, 0).await);
         return (id, Asked { report, took: None });
     }
     let begun = crate::clock::now();
-    let limit = if digest_at > 0 { DIGEST_MAX } else { REPORT_MAX };
-    let report = match tokio::time::timeout(limit, ask_remote(replica, node, digest_at)).await {
+    let report = match tokio::time::timeout(REPORT_MAX, ask_remote(replica, node, 0)).await {
         Ok(Ok(report)) if report.node == id => Ok(report),
         Ok(Ok(report)) => Err(format!("node {} answers at its address", report.node)),
         Ok(Err(reason)) => Err(reason),
@@ -285,6 +297,9 @@ fn member_view(
         role: role(id, node, status),
         state: match lag {
             None => State::Unreachable,
+            Some(_) if report.is_some_and(|report| report.marks.diverged.is_some()) => {
+                State::Diverged
+            }
             Some(_) if report.is_some_and(|report| report.barred.is_some()) => State::Refused,
             Some(_) if report.is_some_and(|report| report.drained) => State::Drained,
             Some(lag) if lag > LAG_MAX => State::CatchingUp,
@@ -312,62 +327,5 @@ fn role(id: NodeId, node: &Node, status: &Status) -> Role {
         Role::Replica
     } else {
         Role::Learner
-    }
-}
-
-/// How long a replica may take over its digest.
-pub(super) const DIGEST_MAX: Duration = Duration::from_secs(300);
-
-/// Holds writes for a moment, so that every replica comes to stand at the same log index, and has
-/// each take the digest of that state; the writes go on while the digests are computed.
-pub(super) async fn digest(server: &Arc<Server>) -> Result<DigestView, Refusal> {
-    let replica = server.replica.load_full();
-    if !replica.consensus.status().is_leader() {
-        return Err(Refusal::new(Code::NoLeader, "the leader has changed").help("ask again"));
-    }
-    let hold = replica.router.packer().hold().await;
-    let status = replica.consensus.status();
-    let index = status.last_log;
-    let taken = ask_all(server, &replica, &status, index).await;
-    drop(hold);
-    let mut replicas = Vec::new();
-    for (id, first) in taken {
-        replicas.push(collect(server, &replica, &status, id, index, first).await);
-    }
-    Ok(DigestView::of(index, replicas))
-}
-
-async fn ask_all(
-    server: &Arc<Server>,
-    replica: &Arc<Replica>,
-    status: &Status,
-    index: u64,
-) -> Vec<(NodeId, Asked)> {
-    let asked = status.members.iter().map(|(id, node)| ask(server, replica, *id, node, index));
-    join_all(asked).await
-}
-
-/// Asks again until the digest is computed.
-async fn collect(
-    server: &Arc<Server>,
-    replica: &Arc<Replica>,
-    status: &Status,
-    id: NodeId,
-    index: u64,
-    first: Asked,
-) -> ReplicaDigest {
-    let deadline: Instant = crate::clock::now() + DIGEST_MAX;
-    let mut answer = first.report;
-    loop {
-        match answer {
-            Ok(Report { digest: None, error: None, .. }) if crate::clock::now() < deadline => {}
-            Ok(report) => return ReplicaDigest { id, digest: report.digest, error: report.error },
-            Err(error) => return ReplicaDigest { id, digest: None, error: Some(error) },
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-        let Some(node) = status.members.get(&id) else {
-            return ReplicaDigest { id, digest: None, error: Some("is gone".into()) };
-        };
-        answer = ask(server, replica, id, node, index).await.1.report;
     }
 }

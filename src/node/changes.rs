@@ -10,8 +10,8 @@ use std::time::Duration;
 use raft::{MembershipError, Node, NodeId, Status};
 
 use super::backend::{facts, stay};
-use super::drain;
 use super::service::ask_leader;
+use super::{drain, verify};
 use crate::admin::backend::NewMember;
 use crate::admin::{Action, Code, Done, Preflight, Refusal};
 use crate::server::{Replica, Server};
@@ -76,6 +76,7 @@ async fn make(server: &Arc<Server>, replica: &Replica, action: &Action) -> Resul
         Action::Replace { id, with, force } => consensus.replace(id, with, force).await?,
         Action::Drain { id, force } => drain::begin(server, id, force).await?,
         Action::Undrain { id } => drain::set(server, id, false).await?,
+        Action::Rebuild { id } => verify::rebuild(server, id).await?,
     }
     Ok(action.member().unwrap_or_default())
 }
@@ -98,6 +99,7 @@ pub(super) async fn preflight(server: &Arc<Server>, action: &Action) -> Result<P
         Action::Transfer { to } => consensus.check_transfer(to).await.map(|to| member = Some(to)),
         Action::Drain { id, .. } => drain::check(&facts, id),
         Action::Undrain { .. } => Ok(()),
+        Action::Rebuild { id } => Ok(verify::check_diverged(&facts, id)?),
         Action::Remove { id, .. } if !status.voters.contains(&id) => Ok(()),
         Action::Promote { .. }
         | Action::Demote { .. }
@@ -159,7 +161,7 @@ fn concerned_if_done(action: &Action, status: &Status) -> Option<NodeId> {
         Action::Remove { id, .. } => is_gone(id).then_some(id),
         Action::Replace { id, with, .. } => (is_gone(id) && is_voter(with)).then_some(with),
         Action::Transfer { to } => to.as_ref().filter(|_| status.leader == *to),
-        Action::Drain { .. } | Action::Undrain { .. } => None,
+        Action::Drain { .. } | Action::Undrain { .. } | Action::Rebuild { .. } => None,
     };
     id.copied().filter(|_| !status.is_joint())
 }
@@ -179,6 +181,9 @@ fn outcome(action: &Action) -> (&'static str, &'static str) {
         Action::Transfer { .. } => ("leads", "lead"),
         Action::Drain { .. } => ("is drained and may be stopped", "be drained"),
         Action::Undrain { .. } => ("is in service", "be in service"),
+        Action::Rebuild { .. } => {
+            ("is removed, and has joined again under a new id", "be removed, and join again")
+        }
     }
 }
 

@@ -63,6 +63,13 @@ pub(super) async fn run(
                         .send(done.map_err(|it| ReplyError::Raw(format!("ERR {}", it.message))));
                 });
             }
+            Some(Request::HeedMarks(answer)) => {
+                parts.heed_marks(&server.replica.load_full()).await;
+                let _ = answer.send(Ok(()));
+            }
+            Some(Request::Rejoin(address, votes, answer)) => {
+                let _ = answer.send(parts.rejoin(server, address, votes).await);
+            }
         }
     }
 }

@@ -45,7 +45,10 @@ pub(super) async fn run(server: Arc<Server>) {
         }
         let mut present = BTreeSet::from_iter(of_machine(consensus));
         met = status.voters.iter().map(|id| (*id, met.remove(id).unwrap_or_else(now))).collect();
-        present.extend(absences(consensus, &status, &met));
+        // Who takes no part in consensus asks nobody.
+        if status.fault.is_none() {
+            present.extend(absences(consensus, &status, &met));
+        }
         present.difference(&troubles).for_each(|trouble| tracing::warn!("{trouble}"));
         troubles.difference(&present).for_each(|it| tracing::info!("over: {}", it.what));
         troubles = present;

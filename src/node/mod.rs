@@ -25,6 +25,7 @@ mod row_price;
 mod samples;
 mod service;
 mod status;
+mod verify;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -124,6 +125,7 @@ async fn serve(live: Live, original_is_gone: bool) -> Result<(), Failure> {
     tokio::spawn(events::run(Arc::clone(&server)));
     tokio::spawn(server::announce_changes(Arc::clone(&server)));
     tokio::spawn(priority::run(Arc::clone(&server)));
+    tokio::spawn(verify::regularly(Arc::clone(&server)));
     tokio::spawn(level::run(Arc::clone(&server)));
     tokio::spawn(status::observe(Arc::clone(&server)));
     tokio::spawn(status::warn(Arc::clone(&server)));

@@ -6,19 +6,22 @@
 //! Invariants
 //! * An order names cluster and node, and nobody else carries it out.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use proto::node::v1::AdminRequest;
-use raft::{MembershipError, NodeId};
+use raft::{MembershipError, Node, NodeId};
+use resp::ReplyError;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{backend, changes, service};
+use super::{backend, changes, service, verify};
 use crate::admin::{Action, Code, Refusal};
-use crate::server::Server;
+use crate::identity::Marks;
+use crate::server::{Barred, Replica, Request, Server};
 
 /// The verb of the administrative requests that carry an order.
 pub(super) const VERB: &str = "order";
@@ -31,14 +34,24 @@ pub(super) enum Order {
     Preflight { action: Action },
     /// Be drained, or no longer.
     Drain { drained: bool },
+    /// To the leader: compare the replicas.
+    Verify { slots: Range<u16> },
+    /// Say the digest of these slots at a log index; null until it is computed.
+    Digest { index: u64, slots: Range<u16> },
+    /// Serve nobody any more: a majority has other data in this place.
+    Condemn { place: String },
+    /// Drop that data, and join the cluster behind this address again.
+    Rejoin { address: String, votes: bool },
 }
 
 impl Order {
     /// How long its answer is waited for.
     fn limit(&self) -> Duration {
         Duration::from_secs(match self {
-            Self::Drain { .. } => 5,
-            Self::Preflight { .. } => 30,
+            Self::Drain { .. } | Self::Digest { .. } => 10,
+            Self::Preflight { .. } | Self::Condemn { .. } => 30,
+            Self::Rejoin { .. } => 45,
+            Self::Verify { .. } => verify::DIGEST_MAX.as_secs(),
         })
     }
 }
@@ -63,11 +76,20 @@ pub(super) async fn give<T: DeserializeOwned>(
         return answer.map_err(|error| Refusal::new(Code::Fault, error.to_string()));
     }
     let node = replica.consensus.status().members.remove(&id);
-    let node = node.ok_or(MembershipError::UnknownMember(id))?;
+    send(&replica, id, &node.ok_or(MembershipError::UnknownMember(id))?, order).await
+}
+
+/// Has another node carry an order out, which need not be a member any more.
+pub(super) async fn send<T: DeserializeOwned>(
+    replica: &Replica,
+    id: NodeId,
+    node: &Node,
+    order: Order,
+) -> Result<T, Refusal> {
     let (limit, cluster) = (order.limit(), replica.identity.cluster().to_string());
     let body = json!(Addressed { cluster, node: id, order }).to_string().into();
     let request = AdminRequest { verb: VERB.into(), body };
-    service::call(&replica, &node, request, limit, MembershipError::Silent(id).into()).await
+    service::call(replica, node, request, limit, MembershipError::Silent(id).into()).await
 }
 
 /// Has whoever leads carry an order out.
@@ -102,7 +124,45 @@ fn carry_out(server: &Arc<Server>, order: Order) -> BoxFuture<'_, Result<Value, 
                 tracing::info!("this node is {}", if drained { "drained" } else { "in service" });
                 replica.set_drained(drained);
             }
+            Order::Verify { slots } => return Ok(json!(verify::on_demand(server, slots).await?)),
+            Order::Digest { index, slots } => {
+                let digest = replica.digest(index, slots).await;
+                return digest.map(Value::from).map_err(|why| Refusal::new(Code::Conflict, why));
+            }
+            Order::Condemn { place } => {
+                take_out(server, replica, |marks| marks.diverged = Some(place)).await?;
+            }
+            Order::Rejoin { address, votes } => {
+                let asked = server.control.ask(|answer| Request::Rejoin(address, votes, answer));
+                asked.await.map_err(not_done)?;
+            }
         }
         Ok(Value::Null)
     })
+}
+
+/// Gives this node a mark that takes it out of its cluster's work, even if nobody waits for that.
+pub(super) async fn take_out(
+    server: &Arc<Server>,
+    replica: Arc<Replica>,
+    mark: impl FnOnce(&mut Marks) + Send + 'static,
+) -> Result<(), Refusal> {
+    let server = Arc::clone(server);
+    let taken = tokio::spawn(async move {
+        let marked = Arc::clone(&replica);
+        if let Ok(Err(error)) = tokio::task::spawn_blocking(move || marked.mark(mark)).await {
+            tracing::error!(%error, "do not restart this node: it would serve again");
+        }
+        if let Some(barred) = Barred::by_marks(&replica.marked()) {
+            server.bar(&replica, barred);
+        }
+        super::status::hand_over(&replica).await;
+        server.control.ask(Request::HeedMarks).await.map_err(not_done)
+    });
+    taken.await.map_err(|error| Refusal::new(Code::Fault, error.to_string()))?
+}
+
+/// What the node as a whole has refused, for an operator.
+pub(super) fn not_done(error: ReplyError) -> Refusal {
+    Refusal::new(Code::Conflict, error.to_string().trim_start_matches("ERR "))
 }

@@ -1,5 +1,7 @@
 //! What a node is put together from, and how a life is opened, replaced and closed.
 
+mod marks;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
@@ -107,6 +109,7 @@ impl Parts {
             None => self.first_life().await?,
         };
         let replica = self.open(life).await.map_err(Failure::new)?;
+        self.heed_marks(&replica).await;
         if original_is_gone {
             let (node, dir) = (replica.identity.node, self.data.path().display());
             tracing::warn!(node, %dir, "the node lives here now; leave out --original-is-gone");

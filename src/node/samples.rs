@@ -17,8 +17,10 @@ pub(super) fn source(server: &Arc<Server>) -> Source {
 fn samples(server: &Server) -> Vec<Sample> {
     let replica = server.replica.load_full();
     let mut samples = consensus(&replica.consensus.status());
-    let drained = f64::from(u8::from(replica.is_drained()));
-    samples.push(Sample::new("drained", "1 while this node is drained", drained));
+    let flag = |name, help, is_so: bool| Sample::new(name, help, f64::from(u8::from(is_so)));
+    samples.push(flag("drained", "1 while this node is drained", replica.is_drained()));
+    let has_diverged = replica.marked().marks.diverged.is_some();
+    samples.push(flag("diverged", "1 if its data differs from the majority's", has_diverged));
     samples.extend(log(&replica.wal.stats()));
     samples.extend(store(&replica.current.load().stats()));
     samples.push(Sample::new(

@@ -16,7 +16,7 @@ use serde::de::DeserializeOwned;
 use tokio::task::coop;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{backend, changes, orders};
+use super::{backend, changes, orders, verify};
 use crate::admin::{Action, DigestView, Done, Refusal, refusal::Code};
 use crate::router::ForwardStream;
 use crate::server::{MonitorStream, Replica, Server, serve_monitor};
@@ -151,7 +151,7 @@ async fn administer(server: Arc<Server>, request: AdminRequest) -> Answer<AdminR
         serde_json::from_slice(body).map_err(|error| Status::invalid_argument(error.to_string()))
     }
     Ok(match request.verb.as_str() {
-        DIGEST => answer(backend::digest(&server).await),
+        DIGEST => answer(verify::digest(&server).await),
         orders::VERB => answer(orders::receive(&server, read(&request.body)?).await),
         _ => answer(changes::run_here(&server, &read(&request.body)?).await),
     })
@@ -237,7 +237,7 @@ pub(super) async fn ask_leader(replica: &Replica, action: &Action) -> Result<Don
 /// Has the leader compare the replicas.
 pub(super) async fn ask_digest(replica: &Replica) -> Result<DigestView, Refusal> {
     let request = AdminRequest { verb: DIGEST.into(), body: Bytes::new() };
-    call_leader(replica, request, backend::DIGEST_MAX).await
+    call_leader(replica, request, verify::DIGEST_MAX).await
 }
 
 async fn call_leader<T: DeserializeOwned>(

@@ -8,7 +8,7 @@ use raft::{Role, Status};
 use super::Addresses;
 use super::parts::Parts;
 use crate::cli::startup::Started;
-use crate::server::Server;
+use crate::server::{Replica, Server};
 
 /// The node's part in words.
 pub(super) fn role_word(status: &Status) -> &'static str {
@@ -60,15 +60,20 @@ pub(super) async fn warn(server: Arc<Server>) {
     }
 }
 
-/// Hands leadership over, ends consensus, and leaves nothing for the next start to repeat.
-pub(super) async fn stop(server: &Arc<Server>, parts: &Parts) {
-    let replica = server.replica.load_full();
+/// Spares the others an election, if this node leads and is about to end its part.
+pub(super) async fn hand_over(replica: &Replica) {
     if replica.consensus.status().is_leader() && replica.consensus.status().voters.len() > 1 {
         let transfer = replica.consensus.transfer_leader(None);
         if let Ok(Err(error)) = tokio::time::timeout(Duration::from_secs(5), transfer).await {
             tracing::info!(%error, "stopping as the leader");
         }
     }
+}
+
+/// Hands leadership over, ends consensus, and leaves nothing for the next start to repeat.
+pub(super) async fn stop(server: &Arc<Server>, parts: &Parts) {
+    let replica = server.replica.load_full();
+    hand_over(&replica).await;
     parts.close(&replica).await;
     let store = replica.current.load_full();
     let flushed = tokio::task::spawn_blocking(move || store.close());

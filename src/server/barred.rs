@@ -3,6 +3,8 @@
 use raft::NodeId;
 use resp::ReplyError;
 
+use crate::identity::Identity;
+
 /// What has been found out about this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Barred {
@@ -10,6 +12,13 @@ pub enum Barred {
     Removed,
     /// Another data directory has spoken for it since, so that nobody listens to it.
     Superseded,
+    /// Its data differs from that of a majority of the voters.
+    Diverged {
+        /// This node.
+        node: NodeId,
+        /// In which slots, at which index.
+        place: String,
+    },
     /// It has founded a cluster at an address where another cluster has a member: what clients look
     /// for here is there.
     Claimed {
@@ -21,12 +30,21 @@ pub enum Barred {
 }
 
 impl Barred {
+    /// What follows from the marks of a node. That outlasts a restart, and ends its part in consensus.
+    pub fn by_marks(identity: &Identity) -> Option<Self> {
+        let diverged = identity.marks.diverged.clone();
+        diverged.map(|place| Self::Diverged { node: identity.node, place })
+    }
+
     /// What is the matter with `who`, a node.
     pub fn why(&self, who: &str) -> String {
         match self {
             Self::Removed => format!("{who} was removed from its cluster"),
             Self::Superseded => {
                 format!("{who} was refused by its cluster: another data directory has its identity")
+            }
+            Self::Diverged { place, .. } => {
+                format!("the data of {who} differs from the majority's {place}")
             }
             Self::Claimed { cluster, node } => format!(
                 "cluster {cluster} counts this address as its node {node}, but {who} has founded a \
@@ -45,6 +63,9 @@ impl Barred {
                 )
             }
             Self::Superseded => format!("remove this node from the cluster, then {again}"),
+            Self::Diverged { node, .. } => {
+                format!("check its disk and memory, then: talus cluster rebuild {node}")
+            }
             Self::Claimed { node, .. } => {
                 format!("remove node {node} from that cluster, then {again}, or leave it as it is")
             }
@@ -54,7 +75,7 @@ impl Barred {
     /// What clients hear: nothing was written, and whom they should ask.
     pub fn reply(&self) -> ReplyError {
         let instead = match self {
-            Self::Removed | Self::Superseded => "ask another one",
+            Self::Removed | Self::Superseded | Self::Diverged { .. } => "ask another one",
             Self::Claimed { .. } => "start it with --join and an empty --data-dir",
         };
         ReplyError::Raw(format!("CLUSTERDOWN {}; {instead}", self.why("this node")))

@@ -20,6 +20,10 @@ pub enum Request {
     Detach(Answer),
     /// Have the leader, wherever that is, hand over to this member.
     Transfer(NodeId, Answer),
+    /// Take no more part in consensus, if the node's marks say so.
+    HeedMarks(Answer),
+    /// Drop data that has diverged, and join as a new member behind this address; to vote, or not.
+    Rejoin(String, bool, Answer),
     /// Stop in good order.
     Shutdown,
 }
@@ -63,7 +67,11 @@ impl Control {
         self.requests.send(Request::Shutdown).await.map_err(|_| stopping())
     }
 
-    async fn ask(&self, request: impl FnOnce(Answer) -> Request) -> Result<(), ReplyError> {
+    /// Has any request carried out that is answered.
+    ///
+    /// # Errors
+    /// Why it was not.
+    pub async fn ask(&self, request: impl FnOnce(Answer) -> Request) -> Result<(), ReplyError> {
         let (answer, outcome) = oneshot::channel();
         self.requests.send(request(answer)).await.map_err(|_| stopping())?;
         outcome.await.unwrap_or_else(|_| Err(stopping()))

@@ -19,6 +19,7 @@ mod budget;
 mod connection;
 mod consistency;
 mod control;
+mod digests;
 mod events;
 mod exec;
 mod limits;
@@ -78,7 +79,7 @@ pub use observers::Observers;
 pub use pause::Pause;
 pub use pubsub::PubSub;
 pub use pushes::Pushes;
-pub use replica::{Digests, Replica};
+pub use replica::Replica;
 pub use restrictions::{update as update_restrictions, watch_restrictions};
 pub use sweep::sweep_regularly;
 pub use tracking::invalidate_while_cut_off;
@@ -96,8 +97,6 @@ pub struct Server {
     pub telemetry: Arc<Metrics>,
     /// The replica; another one after REPLICAOF.
     pub replica: ArcSwap<Replica>,
-    /// State digests that were asked for.
-    pub digests: Digests,
     /// When the process started.
     pub started: Instant,
     /// This run of the process: 40 hexadecimal digits, as INFO's `run_id`.
@@ -161,7 +160,6 @@ impl Server {
             telemetry,
             pause: Arc::clone(&replica.pause),
             replica: ArcSwap::from_pointee(replica),
-            digests: Digests::default(),
             started: now(),
             run_id: run_id.iter().map(|byte| format!("{byte:02x}")).collect(),
             threads,

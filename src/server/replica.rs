@@ -1,10 +1,8 @@
 //! This node's replica of a shard, as the connections use it.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
@@ -13,10 +11,10 @@ use proto::log::v1::{Item, Request};
 use raft::log::Wal;
 use raft::{Consensus, NodeId, Peers};
 use resp::{Reply, ReplyError};
-use storage::Digester;
 
+use super::digests::Digests;
 use super::{Barred, Pause};
-use crate::identity::{Identity, Life};
+use crate::identity::{DataError, Identity, Life, Marks};
 use crate::keyspace::{Current, Keyspace, users};
 use crate::router::{Broadcast, Router};
 
@@ -36,6 +34,7 @@ pub struct Replica {
     pub peers: Peers,
     /// The log of this node.
     pub wal: Wal,
+    pub(super) digests: Digests,
     pub(super) pause: Arc<Pause>,
     life: Mutex<Life>,
     held_up_by: Mutex<Vec<NodeId>>,
@@ -63,6 +62,7 @@ impl Replica {
             broadcast,
             peers,
             wal,
+            digests: Digests::default(),
             pause: Arc::default(),
             life: Mutex::new(life),
             held_up_by: Mutex::default(),
@@ -88,6 +88,21 @@ impl Replica {
             life.identity.joining = false;
             life.save().unwrap_or_else(|fault| crate::fault::fatal(&fault));
         }
+    }
+
+    /// Who this node is, with the marks that it has now.
+    pub fn marked(&self) -> Identity {
+        self.life.lock().identity.clone()
+    }
+
+    /// Changes its marks, and waits for the disk.
+    ///
+    /// # Errors
+    /// Those of the file system; then the change holds until the process ends.
+    pub fn mark(&self, change: impl FnOnce(&mut Marks)) -> Result<(), DataError> {
+        let mut life = self.life.lock();
+        change(&mut life.identity.marks);
+        life.save()
     }
 
     /// Whether this node has founded its cluster, and nobody else has come to it.
@@ -196,58 +211,4 @@ fn bytes_below(dir: &Path) -> u64 {
         Err(_) => 0,
     };
     entries.flatten().map(bytes_of).sum()
-}
-
-/// Digests of the state at log indexes that were asked for; the last few.
-#[derive(Default)]
-pub struct Digests {
-    taken: Arc<Mutex<BTreeMap<u64, Option<String>>>>,
-}
-
-/// How many digests are kept.
-const KEPT: usize = 4;
-/// How long a replica may take to come to the index.
-const REACH_MAX: Duration = Duration::from_secs(2);
-
-impl Digests {
-    /// The digest of the state at `index`; none while it is being computed.
-    ///
-    /// # Errors
-    /// When the state is not, or no longer, at that index.
-    pub async fn at(&self, replica: &Arc<Replica>, index: u64) -> Result<Option<String>, String> {
-        if let Some(digest) = self.taken.lock().get(&index) {
-            return Ok(digest.clone());
-        }
-        let mut applied = replica.consensus.watch_applied();
-        let reached = applied.wait_for(|applied| *applied >= index);
-        if !matches!(tokio::time::timeout(REACH_MAX, reached).await, Ok(Ok(_))) {
-            return Err("is behind".into());
-        }
-        let store = replica.current.load_full();
-        let digester = tokio::task::spawn_blocking(move || store.digester())
-            .await
-            .map_err(|error| error.to_string())?
-            .unwrap_or_else(|fault| crate::fault::fatal(&fault));
-        if replica.consensus.applied() != index {
-            return Err("has moved on".into());
-        }
-        self.compute(index, digester);
-        Ok(None)
-    }
-
-    fn compute(&self, index: u64, digester: Digester) {
-        let mut taken = self.taken.lock();
-        taken.insert(index, None);
-        while taken.len() > KEPT {
-            taken.pop_first();
-        }
-        let taken = Arc::clone(&self.taken);
-        tokio::task::spawn_blocking(move || match digester.wait() {
-            Ok(digest) => {
-                let hex = digest.hash.iter().map(|byte| format!("{byte:02x}")).collect();
-                taken.lock().insert(index, Some(hex));
-            }
-            Err(fault) => crate::fault::fatal(&fault),
-        });
-    }
 }

@@ -2,10 +2,10 @@
 //!
 //! It covers feature level, log time, the keys of every database with version, encoding, deadline and
 //! value, and the keyspace's own rows; not how the state lies on disk: spaces, generations, chunks,
-//! garbage, expired keys that are not yet removed.
+//! garbage, expired keys that are not yet removed. That of a range of slots reads only their keys.
 
 use std::collections::BTreeMap;
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
@@ -18,8 +18,9 @@ use crate::collections::Collection;
 use crate::core::Core;
 use crate::error::{Fault, Result};
 use crate::header::{Body, Entry, Kind};
-use crate::layout::{CHUNK_BYTES, Home, KEYSPACE_TAG, key_in, space_in};
+use crate::layout::{CHUNK_BYTES, Home, KEYSPACE_TAG, RowKey, key_in, space_in};
 use crate::row::{Column, Row};
+use crate::slot::SLOTS;
 use crate::snapshot::Snapshot;
 use crate::store::Store;
 use crate::view::View;
@@ -61,11 +62,12 @@ impl Drop for Digester {
 impl Store {
     /// The digest of the committed state.
     pub fn digest(&self) -> Result<[u8; 16]> {
-        Ok(self.digester()?.wait()?.hash)
+        Ok(self.digester(0..SLOTS)?.wait()?.hash)
     }
 
-    /// Begins to compute the digest of the committed state; commits may go on meanwhile.
-    pub fn digester(&self) -> Result<Digester> {
+    /// Begins to compute the digest of the committed state, with the keys of some slots; commits may go on
+    /// meanwhile.
+    pub fn digester(&self, slots: Range<u16>) -> Result<Digester> {
         let is_cancelled = Arc::new(AtomicBool::new(false));
         // The thread takes its snapshot while no drain can bring in a later state.
         let thread = self.core.drain_and(|| {
@@ -73,7 +75,7 @@ impl Store {
             let (core, is_cancelled) = (self.core.clone(), is_cancelled.clone());
             let thread = std::thread::Builder::new()
                 .name("talus-digest".into())
-                .spawn(move || compute(&core, &ready, &is_cancelled))
+                .spawn(move || compute(&core, slots, &ready, &is_cancelled))
                 .map_err(|error| Fault::Stopped(format!("no thread for a digest: {error}")))?;
             // If the thread fails before it is ready, it hangs up, and `wait` tells why.
             let _ = is_ready.recv();
@@ -124,7 +126,12 @@ impl View<'_> {
     }
 }
 
-fn compute(core: &Core, ready: &SyncSender<()>, is_cancelled: &AtomicBool) -> Result<Digest> {
+fn compute(
+    core: &Core,
+    slots: Range<u16>,
+    ready: &SyncSender<()>,
+    is_cancelled: &AtomicBool,
+) -> Result<Digest> {
     let snapshot = Snapshot::new(core)?;
     let _ = ready.send(());
     let root = &snapshot.published.root;
@@ -133,7 +140,7 @@ fn compute(core: &Core, ready: &SyncSender<()>, is_cancelled: &AtomicBool) -> Re
     hash.number(root.log_time);
     hash.number(root.hash_seed);
     root.limits.values().iter().for_each(|limit| hash.number(*limit as u64));
-    for (db, keys) in hash_keys(&snapshot, is_cancelled)? {
+    for (db, keys) in hash_keys(&snapshot, slots, is_cancelled)? {
         hash.number(u64::from(db));
         hash.bytes(&keys.end());
     }
@@ -148,11 +155,16 @@ fn compute(core: &Core, ready: &SyncSender<()>, is_cancelled: &AtomicBool) -> Re
 }
 
 /// The digest of each database that has keys.
-fn hash_keys(snapshot: &Snapshot<'_>, is_cancelled: &AtomicBool) -> Result<BTreeMap<u32, Hash>> {
+fn hash_keys(
+    snapshot: &Snapshot<'_>,
+    slots: Range<u16>,
+    is_cancelled: &AtomicBool,
+) -> Result<BTreeMap<u32, Hash>> {
     let root = &snapshot.published.root;
     let view = snapshot.view(0, 0);
     let mut dbs = BTreeMap::new();
-    let mut meta = snapshot.rows(Column::Meta, b"", None);
+    let [from, until] = [slots.start, slots.end].map(|slot| RowKey::slot(slot, 0));
+    let mut meta = snapshot.rows(Column::Meta, from.bytes(), Some(until.bytes()));
     while let Some((row_key, value)) = meta.item() {
         if is_cancelled.load(Ordering::Relaxed) {
             return Err(Fault::Stopped("the digest was cancelled".into()).into());

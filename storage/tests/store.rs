@@ -475,7 +475,7 @@ fn a_digest_is_of_the_state_in_which_it_was_begun() {
     let store = open(dir.path());
     commit(&store, 1, 1000, |txn| set(txn, "k", "one", None));
     let one = store.digest().expect("digests");
-    let digester = store.digester().expect("begins");
+    let digester = store.digester(0..storage::SLOTS).expect("begins");
     commit(&store, 2, 1000, |txn| {
         set(txn, "k", "two", None);
         txn.flush_db(0);

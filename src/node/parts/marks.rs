@@ -1,0 +1,46 @@
+//! What becomes of a life that has a mark.
+//!
+//! It takes no part in consensus, as if the node were down: so it never leads, and its data reaches no
+//! other member by a snapshot. The process stays, to say why, and to begin anew when it is told to.
+
+use std::sync::Arc;
+
+use resp::ReplyError;
+
+use super::{JOIN_MAX, Parts, refused};
+use crate::node::join::Joiner;
+use crate::server::{Barred, Replica, Server};
+
+impl Parts {
+    /// Takes a replica out of its cluster's work, if its marks say so.
+    pub async fn heed_marks(&self, replica: &Replica) {
+        let Some(barred) = Barred::by_marks(&replica.marked()) else { return };
+        let (why, help) = (barred.why("this node"), barred.help());
+        tracing::error!(node = replica.identity.node, "{why}; it serves nobody: {help}");
+        replica.bar(barred);
+        self.close(replica).await;
+    }
+
+    /// Begins a life without data in the cluster behind `address`, which has removed this node. The data that
+    /// has diverged is dropped once the cluster has taken the new member.
+    pub async fn rejoin(
+        &self,
+        server: &Arc<Server>,
+        address: String,
+        votes: bool,
+    ) -> Result<(), ReplyError> {
+        let old = server.replica.load().marked();
+        if old.marks.diverged.is_none() {
+            return Err(refused("its data has not been found to differ"));
+        }
+        let joiner = Joiner::new(&self.peers, self.own_node(old.replica), self.live.peer_login());
+        let joined = joiner.join(&[address], JOIN_MAX).await;
+        let mut identity = joined.map_err(|why| refused(&format!("it cannot join: {why}")))?;
+        identity.joining = votes;
+        tracing::warn!(was = old.node, node = identity.node, "this node begins anew, without data");
+        let begun = self.data.prepare().and_then(|_| self.data.begin(identity));
+        self.replace(server, begun.map_err(|e| e.to_string())).await;
+        server.reset_logins();
+        Ok(())
+    }
+}

@@ -1,0 +1,200 @@
+//! Whether the replicas have the same data, and what becomes of one that has not.
+//!
+//! The leader holds new entries for a moment, so that every replica comes to stand at the same log index,
+//! and has each take the digest of that state; writes go on while the digests are computed. By schedule
+//! that is done for a few slots at a time, all day long.
+//!
+//! Invariants
+//! * A replica is condemned only by a majority of the voters that agree with each other. They go on as a
+//!   quorum, so that taking it out never stops the cluster.
+//! * Who is behind, away or of an older version is not compared, and nothing follows for it.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use raft::{MembershipError, Node, NodeId};
+use storage::SLOTS;
+use tokio::time::{sleep, timeout};
+
+use super::backend::{self, facts};
+use super::orders::{self, Order};
+use crate::admin::backend::{ReplicaDigest, State};
+use crate::admin::{ClusterFacts, Code, DigestView, Refusal};
+use crate::server::Server;
+
+/// How long a replica may take over its digest.
+pub(super) const DIGEST_MAX: Duration = Duration::from_secs(300);
+/// How long writes wait for replicas to come to the index, for one digest of everything …
+const DIGEST_HOLD_MAX: Duration = Duration::from_secs(2);
+/// … for each of the ranges that somebody asks for …
+const RANGE_HOLD_MAX: Duration = Duration::from_millis(500);
+/// … and if nobody has asked. Who takes longer is compared another time.
+const SCHEDULED_HOLD_MAX: Duration = Duration::from_millis(50);
+/// Into how many ranges the schedule divides the slots at most; no more than one a second.
+const RANGES_MAX: u64 = 256;
+
+/// The digests of all data, at the leader. Nothing follows from them.
+pub(super) async fn digest(server: &Arc<Server>) -> Result<DigestView, Refusal> {
+    compare(server, &(0..SLOTS), DIGEST_HOLD_MAX).await
+}
+
+/// Verifies some slots, at the leader.
+pub(super) async fn on_demand(
+    server: &Arc<Server>,
+    slots: Range<u16>,
+) -> Result<DigestView, Refusal> {
+    verify(server, slots, RANGE_HOLD_MAX).await
+}
+
+/// Verifies one range after the other whenever this node leads, for as long as it runs.
+pub(super) async fn regularly(server: Arc<Server>) {
+    const TICK: Duration = Duration::from_millis(250);
+    // Not always from the first slot, or nodes that are restarted often would never come to the last.
+    let (mut first, mut last_time) = (rand::random::<u16>() % SLOTS, crate::clock::now());
+    loop {
+        sleep(TICK).await;
+        let interval = server.config.config().raft.verify_interval_s.duration();
+        let ranges = interval.as_secs().min(RANGES_MAX) as u16;
+        if ranges == 0 || last_time.elapsed() < interval / ranges.into() {
+            continue;
+        }
+        let slots = first..SLOTS.min(first + SLOTS.div_ceil(ranges));
+        (first, last_time) = (slots.end % SLOTS, crate::clock::now());
+        let status = server.replica.load().consensus.status();
+        if status.is_leader() && status.members.len() > 1 {
+            // Whoever leads now has a schedule, too.
+            let _ = verify(&server, slots, SCHEDULED_HOLD_MAX).await;
+        }
+    }
+}
+
+async fn verify(
+    server: &Arc<Server>,
+    slots: Range<u16>,
+    hold: Duration,
+) -> Result<DigestView, Refusal> {
+    let mut view = compare(server, &slots, hold).await?;
+    let place =
+        format!("in slots {} to {} at log index {}", slots.start, slots.end - 1, view.index);
+    let counters = &server.telemetry.counters;
+    if !view.equal {
+        counters.verifications_failed.increment();
+        tracing::error!(diverged = ?view.diverged, digests = ?view.replicas, "replicas differ {place}");
+    } else if view.replicas.iter().all(|replica| replica.digest.is_some()) {
+        counters.slots_verified.add(slots.len() as u64);
+    }
+    // This node last: it gives the orders.
+    let own = server.replica.load().identity.node;
+    view.diverged.sort_by_key(|id| *id == own);
+    let mut outcome = Ok(());
+    for id in &view.diverged {
+        let condemned = orders::give(server, *id, Order::Condemn { place: place.clone() });
+        if let Err::<(), _>(refusal) = condemned.await {
+            let help = format!("it differs {place} and may still serve: talus cluster remove {id}");
+            tracing::error!("{refusal}; {help}");
+            outcome = Err(refusal.help(help));
+        }
+    }
+    outcome.map(|()| view)
+}
+
+async fn compare(
+    server: &Arc<Server>,
+    slots: &Range<u16>,
+    hold: Duration,
+) -> Result<DigestView, Refusal> {
+    let replica = server.replica.load_full();
+    if !replica.consensus.status().is_leader() {
+        return Err(Refusal::new(Code::NoLeader, "the leader has changed").help("ask again"));
+    }
+    let held = replica.router.packer().hold().await;
+    let status = replica.consensus.status();
+    let index = status.last_log;
+    let mut begun =
+        join_all(status.members.iter().map(|(id, node)| ask(server, *id, node, index, slots)));
+    let in_time = timeout(hold, &mut begun).await;
+    drop(held);
+    let begun = match in_time {
+        Ok(answers) => answers,
+        Err(_) => begun.await,
+    };
+    let fetched = status.members.iter().zip(begun);
+    let fetched = fetched.map(|((id, node), first)| fetch(server, *id, node, index, slots, first));
+    Ok(DigestView::of(index, join_all(fetched).await, &backend::voter_sets(&status)))
+}
+
+/// A digest, none while it is computed, or why there will be none.
+type Answer = Result<Option<String>, String>;
+
+async fn ask(
+    server: &Arc<Server>,
+    id: NodeId,
+    node: &Node,
+    index: u64,
+    slots: &Range<u16>,
+) -> Answer {
+    let replica = server.replica.load_full();
+    if id == replica.identity.node || slots.len() < SLOTS.into() {
+        let order = Order::Digest { index, slots: slots.clone() };
+        return orders::give(server, id, order).await.map_err(|refusal| refusal.message);
+    }
+    // All slots are asked for as every version understands it.
+    let asked = timeout(DIGEST_MAX, backend::ask_remote(&replica, node, index)).await;
+    let report = asked.map_err(|_| "did not answer in time")??;
+    if report.node != id || report.cluster != replica.identity.cluster().to_string() {
+        return Err(format!("node {} answers at its address", report.node));
+    }
+    report.error.map_or(Ok(report.digest), Err)
+}
+
+/// Asks again until the digest is computed.
+async fn fetch(
+    server: &Arc<Server>,
+    id: NodeId,
+    node: &Node,
+    index: u64,
+    slots: &Range<u16>,
+    mut answer: Answer,
+) -> ReplicaDigest {
+    let deadline = crate::clock::now() + DIGEST_MAX;
+    while answer == Ok(None) && crate::clock::now() < deadline {
+        sleep(Duration::from_millis(20)).await;
+        answer = ask(server, id, node, index, slots).await;
+    }
+    let digest = answer.and_then(|digest| digest.ok_or_else(|| "did not finish in time".into()));
+    ReplicaDigest { id, digest: digest.clone().ok(), error: digest.err() }
+}
+
+/// Only data that is known to be wrong is dropped.
+pub(super) fn check_diverged(facts: &ClusterFacts, id: NodeId) -> Result<(), Refusal> {
+    match facts.member(id).ok_or(MembershipError::UnknownMember(id))?.state {
+        State::Diverged => Ok(()),
+        State::Unreachable => Err(MembershipError::Silent(id).into()),
+        _ => Err(Refusal::new(Code::Conflict, format!("node {id} has not been found to differ"))
+            .help("`talus cluster verify` looks for that")),
+    }
+}
+
+/// At the leader: removes a member that has diverged, and has it join again. It gets a new id, because with
+/// its files it forgets what it has promised under the old one.
+pub(super) async fn rebuild(server: &Arc<Server>, id: NodeId) -> Result<(), Refusal> {
+    check_diverged(&facts(server).await, id)?;
+    // It is not left half done when whoever asked is gone.
+    let rebuilt = tokio::spawn(remove_and_rejoin(Arc::clone(server), id)).await;
+    rebuilt.map_err(|error| Refusal::new(Code::Fault, error.to_string()))?
+}
+
+async fn remove_and_rejoin(server: Arc<Server>, id: NodeId) -> Result<(), Refusal> {
+    let replica = server.replica.load_full();
+    let status = replica.consensus.status();
+    let node = status.members.get(&id).ok_or(MembershipError::UnknownMember(id))?;
+    replica.consensus.remove(id, false).await?;
+    let address = server.config.config().advertised().resp;
+    let order = Order::Rejoin { address, votes: status.voters.contains(&id) };
+    orders::send(&replica, id, node, order).await.map_err(|refusal| {
+        Refusal::new(refusal.code, format!("node {id} is removed, but: {refusal}"))
+            .help("start it with --join and an empty --data-dir")
+    })
+}
