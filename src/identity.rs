@@ -58,6 +58,8 @@ pub struct Identity {
 pub struct Marks {
     /// Where its data was found to differ from the majority's.
     pub diverged: Option<String>,
+    /// Clusters that an operator has given up for lost: its own, or those that its own was recovered from.
+    pub given_up: Vec<String>,
 }
 
 impl Identity {

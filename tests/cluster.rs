@@ -48,6 +48,8 @@ mod pubsub;
 mod quorum;
 #[path = "cluster/reads.rs"]
 mod reads;
+#[path = "cluster/recovery.rs"]
+mod recovery;
 #[path = "cluster/retries.rs"]
 mod retries;
 #[path = "cluster/scripts.rs"]

@@ -30,6 +30,8 @@ pub trait AdminBackend: Send + Sync + 'static {
     fn digest(&self) -> Answer<'_, DigestView>;
     /// The same of some slots; replicas that differ from a majority of the voters are taken out of service.
     fn verify(&self, slots: Range<u16>) -> Answer<'_, DigestView>;
+    /// Makes this node the only voter of a new cluster, if its own has no quorum and that is `confirmed`.
+    fn recover(&self, confirmed: bool) -> Answer<'_, Done>;
     /// All metrics in the text format of Prometheus.
     fn metrics(&self) -> String;
     /// The configuration of this node.
@@ -287,6 +289,8 @@ impl Quorum {
 pub struct ClusterView {
     /// 32 hexadecimal digits.
     pub cluster: String,
+    /// The cluster that was given up for this one. Writes may have been lost then.
+    pub recovered_from: Option<String>,
     /// Its name.
     pub name: String,
     /// The node that answers.
@@ -319,6 +323,8 @@ pub struct ClusterView {
 pub struct ClusterFacts {
     /// See `ClusterView`.
     pub cluster: String,
+    /// See `ClusterView`.
+    pub recovered_from: Option<String>,
     /// See `ClusterView`.
     pub name: String,
     /// See `ClusterView`.
@@ -363,9 +369,10 @@ impl From<ClusterFacts> for ClusterView {
         let known = facts.members.iter().map(|member| (member.id, member.level));
         let level_held_up_by = held_up_by(facts.level, known);
         let ClusterFacts { cluster, name, node, leader, term, committed, level, .. } = facts;
-        let ClusterFacts { commit_p99_us, members, warnings, .. } = facts;
+        let ClusterFacts { recovered_from, commit_p99_us, members, warnings, .. } = facts;
         ClusterView {
             cluster,
+            recovered_from,
             name,
             node,
             leader,

@@ -47,6 +47,7 @@ pub fn guarded() -> Router<Arc<dyn AdminBackend>> {
         .route("/v1/snapshot", post(snapshot))
         .route("/v1/digest", get(digest))
         .route("/v1/verify", post(verify))
+        .route("/v1/recover", post(recover))
         .route("/v1/config", get(config))
 }
 
@@ -72,6 +73,7 @@ pub fn guarded() -> Router<Arc<dyn AdminBackend>> {
         snapshot,
         digest,
         verify,
+        recover,
         config,
     )
 )]
@@ -111,6 +113,15 @@ pub struct Force {
     /// Even if it would be refused to protect the quorum; the answer says what is lost.
     #[serde(default)]
     force: bool,
+}
+
+/// Whether the losses of a recovery are accepted.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Recovery {
+    /// If not, the refusal lists them.
+    #[serde(default, rename = "unsafe")]
+    pub is_confirmed: bool,
 }
 
 /// Which keys are compared.
@@ -324,6 +335,15 @@ async fn verify(
         return Err(refusal.help(format!("slots go from 0 to {}", SLOTS - 1)));
     }
     Ok(Json(backend.verify(first..last + 1).await?))
+}
+
+/// Gives up a cluster that has lost its quorum for good: this node goes on as a new one, with its data.
+#[utoipa::path(post, path = "/v1/recover", request_body = Recovery, responses(
+    (status = 200, body = Done),
+    (status = 409, body = Refusal),
+))]
+async fn recover(State(backend): Backend, recovery: Input<Recovery>) -> Output<Done> {
+    Ok(Json(backend.recover(recovery?.is_confirmed).await?))
 }
 
 /// Every setting of this node, its value and where that comes from.

@@ -46,6 +46,7 @@ pub(crate) fn facts(states: &[State]) -> ClusterFacts {
         (1..).zip(states).map(|(id, state)| member(id, role(id), *state)).collect();
     ClusterFacts {
         cluster: "3f".repeat(16),
+        recovered_from: None,
         name: "default".into(),
         node: 1,
         leader: Some(1),
@@ -96,6 +97,10 @@ impl AdminBackend for Fake {
 
     fn verify(&self, _: std::ops::Range<u16>) -> Answer<'_, DigestView> {
         self.digest()
+    }
+
+    fn recover(&self, _: bool) -> Answer<'_, Done> {
+        self.snapshot()
     }
 
     fn metrics(&self) -> String {
@@ -306,7 +311,7 @@ async fn every_path_is_described() {
     let (_, description) = server.ask("GET /api/openapi.json", "").await;
     let paths = description["paths"].as_object().expect("paths");
     let verbs: usize = paths.values().filter_map(Value::as_object).map(serde_json::Map::len).sum();
-    assert_eq!((paths.len(), verbs), (18, 18));
+    assert_eq!((paths.len(), verbs), (19, 19));
     for path in paths.keys() {
         let path = path.replace("{id}", "3");
         let statuses = [

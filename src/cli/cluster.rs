@@ -68,6 +68,13 @@ enum Verb {
     /// The same, range of slots by range, and take replicas out of service that differ from a majority of the
     /// voters; exits with 1 if any differ, with 2 if some could not be compared
     Verify,
+    /// When a majority of the voters is lost for good: let the node that is asked go on as a new cluster, with
+    /// its data. Says what that gives up
+    Recover {
+        /// Do it, although acknowledged writes may be lost
+        #[arg(long = "unsafe")]
+        is_confirmed: bool,
+    },
 }
 
 impl Cluster {
@@ -80,6 +87,10 @@ impl Cluster {
             Verb::Health => self.status(&client, |view| table::sentence(view) + "\n"),
             Verb::Digest => self.digest(&client),
             Verb::Verify => self.verify(&client),
+            Verb::Recover { is_confirmed } => {
+                let body = Some(json!({ "unsafe": is_confirmed }));
+                self.act(&client, (Method::POST, "/v1/recover".into(), body))
+            }
             Verb::Snapshot => self.act(&client, (Method::POST, "/v1/snapshot".into(), None)),
             Verb::Change(change) => self.change(&client, change),
         }

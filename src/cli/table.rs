@@ -103,6 +103,7 @@ fn summary(view: &ClusterView) -> String {
             quorum.needed, quorum.voters, quorum.reachable
         )),
         Some(level(view)),
+        view.recovered_from.as_ref().map(|lost| format!("recovered from cluster {lost}")),
         view.commit_p99_us.map(|us| format!("commit p99 {}", time(us))),
         next(view).map(|next| format!("next: {next}")),
     ];

@@ -14,7 +14,7 @@ use storage::SLOTS;
 
 use super::orders::{self, Order};
 use super::service::ask_digest;
-use super::{changes, verify};
+use super::{changes, recovery, verify};
 use crate::admin::backend::{Answer, MemberView, Role, State, open_members};
 use crate::admin::refusal::Code;
 use crate::admin::{
@@ -169,6 +169,10 @@ impl AdminBackend for Backend {
         Box::pin(orders::ask_leader(&self.server, Order::Verify { slots }))
     }
 
+    fn recover(&self, confirmed: bool) -> Answer<'_, Done> {
+        Box::pin(recovery::recover(&self.server, confirmed))
+    }
+
     fn metrics(&self) -> String {
         self.server.telemetry.render()
     }
@@ -199,10 +203,14 @@ pub(super) async fn facts(server: &Arc<Server>) -> ClusterFacts {
         |(id, node): (&NodeId, &Node)| member_view(*id, node, &status, reports.get(id), committed);
     let members: Vec<MemberView> = status.members.iter().map(member).collect();
     let answered = reports.values().filter_map(|asked| asked.report.as_ref().ok());
+    let mut given_up = answered.clone().filter_map(|report| report.marks.given_up.last());
+    let cluster = replica.identity.cluster().to_string();
+    let recovered_from = given_up.find(|lost| **lost != cluster).cloned();
     let mut warnings = warnings(answered, &status);
     warnings.extend(open_members(&members));
     ClusterFacts {
-        cluster: replica.identity.cluster().to_string(),
+        cluster,
+        recovered_from,
         name: replica.identity.cluster_name.clone(),
         node: replica.identity.node,
         leader: status.leader,

@@ -67,6 +67,9 @@ pub(super) async fn run(
                 parts.heed_marks(&server.replica.load_full()).await;
                 let _ = answer.send(Ok(()));
             }
+            Some(Request::Recover(lost, answer)) => {
+                let _ = answer.send(parts.recover(server, lost).await);
+            }
             Some(Request::Rejoin(address, votes, answer)) => {
                 let _ = answer.send(parts.rejoin(server, address, votes).await);
             }

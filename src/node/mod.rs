@@ -20,6 +20,7 @@ mod orders;
 mod parts;
 mod priority;
 mod reclaim;
+mod recovery;
 mod removal;
 mod row_price;
 mod samples;
@@ -119,6 +120,7 @@ async fn serve(live: Live, original_is_gone: bool) -> Result<(), Failure> {
     tokio::spawn(server::sweep_regularly(Arc::clone(&server)));
     tokio::spawn(server::watch_restrictions(Arc::clone(&server)));
     tokio::spawn(reclaim::run(Arc::clone(&server)));
+    tokio::spawn(recovery::watch(Arc::clone(&server)));
     tokio::spawn(evict::run(Arc::clone(&server)));
     tokio::spawn(server::save_at_points(Arc::clone(&server)));
     tokio::spawn(join::find_members(Arc::clone(&server)));

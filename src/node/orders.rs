@@ -130,7 +130,7 @@ fn carry_out(server: &Arc<Server>, order: Order) -> BoxFuture<'_, Result<Value, 
                 return digest.map(Value::from).map_err(|why| Refusal::new(Code::Conflict, why));
             }
             Order::Condemn { place } => {
-                take_out(server, replica, |marks| marks.diverged = Some(place)).await?;
+                take_out(server, &replica, |marks| marks.diverged = Some(place)).await?;
             }
             Order::Rejoin { address, votes } => {
                 let asked = server.control.ask(|answer| Request::Rejoin(address, votes, answer));
@@ -144,10 +144,10 @@ fn carry_out(server: &Arc<Server>, order: Order) -> BoxFuture<'_, Result<Value, 
 /// Gives this node a mark that takes it out of its cluster's work, even if nobody waits for that.
 pub(super) async fn take_out(
     server: &Arc<Server>,
-    replica: Arc<Replica>,
+    replica: &Arc<Replica>,
     mark: impl FnOnce(&mut Marks) + Send + 'static,
 ) -> Result<(), Refusal> {
-    let server = Arc::clone(server);
+    let (server, replica) = (Arc::clone(server), Arc::clone(replica));
     let taken = tokio::spawn(async move {
         let marked = Arc::clone(&replica);
         if let Ok(Err(error)) = tokio::task::spawn_blocking(move || marked.mark(mark)).await {

@@ -25,7 +25,7 @@ use super::join::{self, JoinError, Joiner};
 use crate::cli::Failure;
 use crate::clock::{LogClock, wall_clock_ms};
 use crate::config::{Config, Live};
-use crate::identity::{DataDir, Identity, Life};
+use crate::identity::{DataDir, Identity, Life, Marks};
 use crate::keyspace::{Home, Keyspace, Observer};
 use crate::router::{Broadcast, PackerLimits, Router, RouterContext, RouterLimits};
 use crate::server::{Observers, Pause, Replica, Server};
@@ -333,12 +333,12 @@ impl Parts {
             leave(&old).await;
         }
         self.close(&old).await;
-        self.replace(server, self.life_of_own(&old).await).await;
+        self.replace(server, self.life_of_own(&old, Marks::default()).await).await;
         Ok(())
     }
 
     /// A new cluster whose first state is this node's data.
-    async fn life_of_own(&self, old: &Arc<Replica>) -> Result<Life, String> {
+    async fn life_of_own(&self, old: &Arc<Replica>, marks: Marks) -> Result<Life, String> {
         let dir = self.data.prepare().map_err(|e| e.to_string())?;
         let store = old.current.load_full();
         let node = self.own_node(false);
@@ -353,7 +353,7 @@ impl Parts {
         copied.await.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
         let name = old.identity.cluster_name.clone();
         let mut identity = Identity::new(ClusterId(rand::random()), me, name);
-        identity.starts = old.identity.starts.clone();
+        (identity.starts, identity.marks) = (old.identity.starts.clone(), marks);
         self.data.begin(identity).map_err(|e| e.to_string())
     }
 

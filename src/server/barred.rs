@@ -19,6 +19,8 @@ pub enum Barred {
         /// In which slots, at which index.
         place: String,
     },
+    /// Its cluster was given up for lost, and another one goes on with the data.
+    GivenUp,
     /// It has founded a cluster at an address where another cluster has a member: what clients look
     /// for here is there.
     Claimed {
@@ -32,6 +34,9 @@ pub enum Barred {
 impl Barred {
     /// What follows from the marks of a node. That outlasts a restart, and ends its part in consensus.
     pub fn by_marks(identity: &Identity) -> Option<Self> {
+        if identity.marks.given_up.contains(&identity.cluster().to_string()) {
+            return Some(Self::GivenUp);
+        }
         let diverged = identity.marks.diverged.clone();
         diverged.map(|place| Self::Diverged { node: identity.node, place })
     }
@@ -46,6 +51,7 @@ impl Barred {
             Self::Diverged { place, .. } => {
                 format!("the data of {who} differs from the majority's {place}")
             }
+            Self::GivenUp => format!("the cluster of {who} was given up, and recovered without it"),
             Self::Claimed { cluster, node } => format!(
                 "cluster {cluster} counts this address as its node {node}, but {who} has founded a \
                  cluster of its own"
@@ -66,6 +72,7 @@ impl Barred {
             Self::Diverged { node, .. } => {
                 format!("check its disk and memory, then: talus cluster rebuild {node}")
             }
+            Self::GivenUp => format!("to use it in the recovered cluster, {again}"),
             Self::Claimed { node, .. } => {
                 format!("remove node {node} from that cluster, then {again}, or leave it as it is")
             }
@@ -75,7 +82,9 @@ impl Barred {
     /// What clients hear: nothing was written, and whom they should ask.
     pub fn reply(&self) -> ReplyError {
         let instead = match self {
-            Self::Removed | Self::Superseded | Self::Diverged { .. } => "ask another one",
+            Self::Removed | Self::Superseded | Self::Diverged { .. } | Self::GivenUp => {
+                "ask another one"
+            }
             Self::Claimed { .. } => "start it with --join and an empty --data-dir",
         };
         ReplyError::Raw(format!("CLUSTERDOWN {}; {instead}", self.why("this node")))

@@ -1,6 +1,6 @@
 //! What connections may ask of the node as a whole: follow another, leave, move leadership, stop.
 
-use raft::NodeId;
+use raft::{ClusterId, NodeId};
 use resp::ReplyError;
 use tokio::sync::{mpsc, oneshot};
 
@@ -24,6 +24,8 @@ pub enum Request {
     HeedMarks(Answer),
     /// Drop data that has diverged, and join as a new member behind this address; to vote, or not.
     Rejoin(String, bool, Answer),
+    /// Give this cluster up, and go on as the only member of another one, with the data.
+    Recover(ClusterId, Answer),
     /// Stop in good order.
     Shutdown,
 }

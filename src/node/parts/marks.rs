@@ -1,10 +1,12 @@
-//! What becomes of a life that has a mark.
+//! Lives that end or begin with a mark.
 //!
-//! It takes no part in consensus, as if the node were down: so it never leads, and its data reaches no
-//! other member by a snapshot. The process stays, to say why, and to begin anew when it is told to.
+//! One that has diverged, or whose cluster was given up, takes no part in consensus, as if the node were
+//! down: so it never leads, and its data reaches no other member by a snapshot. The process stays, to say
+//! why, and to begin anew when it is told to.
 
 use std::sync::Arc;
 
+use raft::ClusterId;
 use resp::ReplyError;
 
 use super::{JOIN_MAX, Parts, refused};
@@ -36,11 +38,24 @@ impl Parts {
         let joiner = Joiner::new(&self.peers, self.own_node(old.replica), self.live.peer_login());
         let joined = joiner.join(&[address], JOIN_MAX).await;
         let mut identity = joined.map_err(|why| refused(&format!("it cannot join: {why}")))?;
-        identity.joining = votes;
+        (identity.joining, identity.marks.given_up) = (votes, old.marks.given_up);
         tracing::warn!(was = old.node, node = identity.node, "this node begins anew, without data");
         let begun = self.data.prepare().and_then(|_| self.data.begin(identity));
         self.replace(server, begun.map_err(|e| e.to_string())).await;
         server.reset_logins();
+        Ok(())
+    }
+
+    /// Goes on as the only voter of a new cluster, which remembers that it takes the place of the `lost` one.
+    pub async fn recover(&self, server: &Arc<Server>, lost: ClusterId) -> Result<(), ReplyError> {
+        let old = server.replica.load_full();
+        if old.identity.cluster() != lost || old.barred().is_some() {
+            return Err(refused("this node has left that cluster meanwhile"));
+        }
+        let mut marks = old.marked().marks;
+        marks.given_up.push(lost.to_string());
+        self.close(&old).await;
+        self.replace(server, self.life_of_own(&old, marks).await).await;
         Ok(())
     }
 }

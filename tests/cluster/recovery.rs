@@ -1,0 +1,43 @@
+//! Two voters of three are lost, the third goes on, and the two come back after all.
+
+use resp::Reply;
+
+use crate::processes::{Cluster, Node};
+
+fn is_given_up(node: &Node) -> bool {
+    matches!(node.ask(&["GET", "k"]), Reply::Error(it) if it.to_string().contains("was given up"))
+}
+
+#[test]
+fn a_survivor_goes_on_and_the_lost_do_not_come_back_as_a_second_cluster() {
+    let mut cluster = Cluster::start(3);
+    cluster.await_health();
+    assert_eq!(cluster.nodes[0].ask(&["SET", "k", "old"]), Reply::OK);
+    assert_eq!(cluster.nodes[0].ask(&["GET", "k"]), Reply::bulk("old"));
+    cluster.nodes[0].expect(&["recover", "--unsafe"], 3, &["nothing is to be recovered"]);
+    cluster.nodes[1..].iter_mut().for_each(Node::kill);
+
+    let (survivor, lost) = (&cluster.nodes[0], cluster.nodes[1].address());
+    let old = survivor.get("/v1/cluster")["cluster"].take();
+    survivor.expect(&["recover"], 3, &["even if it was acknowledged", &lost, "--unsafe"]);
+    assert_eq!(survivor.get("/v1/cluster")["cluster"], old);
+    survivor.expect(&["recover", "--unsafe"], 0, &["has given up", &lost]);
+    cluster.await_health();
+    assert_eq!(survivor.ask(&["SET", "k", "new", "GET"]), Reply::bulk("old"));
+
+    cluster.nodes[0].kill();
+    cluster.nodes[0].restart();
+    cluster.nodes[1].restart();
+    cluster.wait_for("the first to hear of it", |c| c.nodes[1].log().contains("was given up"));
+    // The other hears it from the first, which has not forgotten.
+    cluster.nodes[..2].iter_mut().for_each(Node::kill);
+    cluster.nodes[1..].iter_mut().for_each(Node::restart);
+    cluster.wait_for("both to serve nobody", |c| c.nodes[1..].iter().all(is_given_up));
+
+    cluster.nodes[0].restart();
+    let (dir, join) = (cluster.dir().join("anew"), cluster.nodes[0].address());
+    let anew = cluster.nodes.remove(1).move_to(dir, &["--join", &join]);
+    cluster.wait_for("two voters", |c| c.voters() == 2);
+    assert_eq!(anew.ask(&["GET", "k"]), Reply::bulk("new"));
+    assert_eq!(anew.get("/v1/cluster")["recovered_from"], old);
+}
