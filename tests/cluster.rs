@@ -7,6 +7,8 @@ mod addresses;
 mod blocking;
 #[path = "cluster/clocks.rs"]
 mod clocks;
+#[path = "cluster/doctor.rs"]
+mod doctor;
 #[path = "cluster/doors.rs"]
 mod doors;
 #[path = "cluster/exporter.rs"]

@@ -262,6 +262,26 @@ pub struct MemberView {
     pub requires_password: Option<bool>,
     /// The highest feature level that this knows.
     pub level: Option<u32>,
+    /// Members that it has asked lately and not heard from.
+    #[serde(default)]
+    pub unheard: Vec<u64>,
+    /// How much it has to do; an older version does not say.
+    pub load: Option<Load>,
+}
+
+/// How much a node has to do.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Load {
+    /// For how long it has run.
+    pub uptime_ms: u64,
+    /// Connections of Redis clients.
+    pub clients: u64,
+    /// Commands executed since its start.
+    pub commands: u64,
+    /// Errors replied since its start.
+    pub errors: u64,
+    /// Bytes that it has allocated.
+    pub memory_bytes: u64,
 }
 
 /// What the quorum is and how far it is from being lost.

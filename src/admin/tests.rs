@@ -37,6 +37,8 @@ fn member(id: u64, role: Role, state: State) -> MemberView {
         busy: Vec::new(),
         requires_password: Some(false),
         level: Some(1),
+        unheard: Vec::new(),
+        load: None,
     }
 }
 

@@ -17,8 +17,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 use ureq::http::Method;
 
+// Whom to ask, and how.
 #[derive(Args)]
-pub struct Cluster {
+pub struct Remote {
     /// HTTP addresses of nodes; the first that can be reached is asked
     #[arg(
         long,
@@ -32,12 +33,25 @@ pub struct Cluster {
     /// File with the token (admin.token), if the nodes ask for one
     #[arg(long, global = true, value_name = "FILE", env = "TALUS_TOKEN_FILE")]
     token_file: Option<PathBuf>,
-    /// How to print the answer
-    #[arg(short, long, global = true, value_name = "FORMAT", default_value = "table")]
-    output: Format,
     /// Seconds to wait for an answer
     #[arg(long, global = true, value_name = "SECONDS", default_value_t = 70)]
     timeout: u64,
+}
+
+impl Remote {
+    pub fn client(&self) -> Result<Client, Failure> {
+        let token = self.token_file.as_ref().map(read_token).transpose()?;
+        Ok(Client::new(&self.url, token, Duration::from_secs(self.timeout.max(1))))
+    }
+}
+
+#[derive(Args)]
+pub struct Cluster {
+    #[command(flatten)]
+    remote: Remote,
+    /// How to print the answer
+    #[arg(short, long, global = true, value_name = "FORMAT", default_value = "table")]
+    output: Format,
     #[command(subcommand)]
     verb: Verb,
 }
@@ -79,8 +93,7 @@ enum Verb {
 
 impl Cluster {
     pub fn run(self) -> Result<ExitCode, Failure> {
-        let token = self.token_file.as_ref().map(read_token).transpose()?;
-        let client = Client::new(&self.url, token, Duration::from_secs(self.timeout.max(1)));
+        let client = self.remote.client()?;
         match &self.verb {
             Verb::Status { watch: Some(seconds) } => self.watch(&client, *seconds),
             Verb::Status { watch: None } => self.status(&client, table::status),
@@ -108,10 +121,9 @@ impl Cluster {
 
     /// Until it is interrupted. Nodes that do not answer are part of what is watched.
     fn watch(&self, client: &Client, seconds: u64) -> Result<ExitCode, Failure> {
-        const CLEAR: &str = "\x1b[2J\x1b[H";
         loop {
             if self.output == Format::Table {
-                print!("{CLEAR}");
+                print!("{}", table::CLEAR);
             }
             if let Err(failure) = self.status(client, table::status) {
                 print!("{}", failure.lines());

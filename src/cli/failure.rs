@@ -2,6 +2,7 @@
 
 use crate::admin::Refusal;
 use crate::config::Problem;
+use crate::identity::DataError;
 use std::process::ExitCode;
 
 /// Exit codes. `cluster status` and `cluster health` use 0, 1 and 2 for what they found.
@@ -47,6 +48,11 @@ impl Failure {
         self.reasons.iter().map(line).collect()
     }
 
+    /// What is wrong and what to do, one by one.
+    pub(super) fn into_reasons(self) -> Vec<(String, Option<String>)> {
+        self.reasons
+    }
+
     pub(super) fn report(&self) -> ExitCode {
         eprint!("{}", self.lines());
         self.exit.into()
@@ -63,5 +69,26 @@ impl From<Vec<Problem>> for Failure {
 impl From<Refusal> for Failure {
     fn from(refusal: Refusal) -> Failure {
         Failure { reasons: vec![(refusal.message, refusal.help)], exit: FAILED }.not_asked()
+    }
+}
+
+/// Why a data directory cannot be used, and what to do.
+pub fn data_failure(error: DataError) -> Failure {
+    let failure = Failure::new(error.to_string());
+    match error {
+        DataError::InUse(_) => failure.help("give every node a --data-dir of its own"),
+        DataError::Foreign(_) => failure.help("choose an empty --data-dir"),
+        DataError::Stray(_) => failure.help("move it away"),
+        DataError::Format { .. } => failure.help("run the version that wrote it"),
+        DataError::Missing(_) => failure.help(
+            "restore it; if it is lost, remove this node from its cluster and join again with an \
+             empty --data-dir",
+        ),
+        DataError::Copied(_) => failure.help(
+            "start it in the original; if that is gone and this is all that was in it when it last \
+             ran, start with --original-is-gone; else remove this node from its cluster and join \
+             again with an empty --data-dir",
+        ),
+        DataError::Io { .. } | DataError::Damaged(_) => failure,
     }
 }

@@ -8,6 +8,7 @@ mod change;
 mod client;
 mod cluster;
 mod configuration;
+mod doctor;
 mod failure;
 mod flags;
 mod playground;
@@ -16,10 +17,11 @@ pub mod startup;
 mod table;
 #[cfg(test)]
 mod tests;
+mod top;
 mod verify;
 
 use clap::{Parser, Subcommand};
-pub use failure::Failure;
+pub use failure::{Failure, data_failure};
 use std::process::ExitCode;
 
 /// Runs a node with a configuration until it is told to stop; in a copy of its data directory only if
@@ -42,6 +44,11 @@ enum Verb {
     Playground(playground::Playground),
     /// Look at a cluster and change it
     Cluster(cluster::Cluster),
+    /// Show how busy the members of a cluster are, until interrupted
+    Top(top::Top),
+    /// Check this machine for the node that `serve` would run with the same options, and its cluster if it runs;
+    /// exits with 1 after warnings, 2 after failures
+    Doctor(doctor::Doctor),
     /// Check and show settings
     #[command(subcommand)]
     Config(configuration::Configuration),
@@ -72,6 +79,8 @@ impl Verb {
             Verb::Serve(serve) => serve.run(node).map(|()| ExitCode::SUCCESS),
             Verb::Playground(playground) => playground.run().map(|()| ExitCode::SUCCESS),
             Verb::Cluster(cluster) => cluster.run(),
+            Verb::Top(top) => top.run(),
+            Verb::Doctor(doctor) => Ok(doctor.run()),
             Verb::Config(configuration) => configuration.run().map(|()| ExitCode::SUCCESS),
             Verb::Version { json } => {
                 println!("{}", version(json));

@@ -18,6 +18,9 @@ const COLUMNS: [(&str, Align); 11] = [
 
 const NONE: &str = "–";
 
+/// Empties a terminal.
+pub const CLEAR: &str = "\x1b[2J\x1b[H";
+
 #[derive(Clone, Copy, PartialEq)]
 pub enum Align {
     Left,
@@ -33,7 +36,7 @@ pub fn status(view: &ClusterView) -> String {
 }
 
 /// A line for each node that is busy.
-fn busy(view: &ClusterView) -> String {
+pub fn busy(view: &ClusterView) -> String {
     let members = view.members.iter().filter(|member| !member.busy.is_empty());
     members.map(|member| format!(" node {}: {}\n", member.id, member.busy.join(", "))).collect()
 }
@@ -55,10 +58,12 @@ pub fn print(columns: &[(&str, Align)], rows: Vec<Vec<String>>) -> String {
     rows.iter().map(line).collect()
 }
 
+/// A number, or a dash.
+pub fn known(number: Option<u64>, print: fn(u64) -> String) -> String {
+    number.map_or_else(|| NONE.to_string(), print)
+}
+
 fn row(view: &ClusterView, member: &MemberView) -> [String; 11] {
-    let known = |number: Option<u64>, print: fn(u64) -> String| {
-        number.map_or_else(|| NONE.to_string(), print)
-    };
     let here = member.id == view.node;
     [
         format!("{:>2} {}", member.id, if here { "*" } else { " " }),
@@ -75,7 +80,7 @@ fn row(view: &ClusterView, member: &MemberView) -> [String; 11] {
     ]
 }
 
-fn role_word(role: Role) -> &'static str {
+pub fn role_word(role: Role) -> &'static str {
     match role {
         Role::Leader => "leader",
         Role::Voter => "voter",
@@ -84,7 +89,7 @@ fn role_word(role: Role) -> &'static str {
     }
 }
 
-fn state_word(state: State) -> &'static str {
+pub fn state_word(state: State) -> &'static str {
     match state {
         State::Healthy => "healthy",
         State::CatchingUp => "catching up",
@@ -181,7 +186,7 @@ fn grouped(number: u64) -> String {
 }
 
 /// Three digits and a unit: `20.7k`, `1.2M`.
-fn short(number: u64) -> String {
+pub fn short(number: u64) -> String {
     scaled(number as f64, 1000.0, &["", "k", "M", "G", "T"], "")
 }
 
@@ -203,7 +208,7 @@ fn scaled(mut number: f64, step: f64, units: &[&str], space: &str) -> String {
 }
 
 /// `0.4 ms`, `2.1 ms`, `1.3 s`.
-fn time(us: u64) -> String {
+pub fn time(us: u64) -> String {
     match us {
         0..1_000_000 => format!("{:.1} ms", us as f64 / 1e3),
         _ => format!("{:.1} s", us as f64 / 1e6),

@@ -15,7 +15,7 @@ use storage::SLOTS;
 use super::orders::{self, Order};
 use super::service::ask_digest;
 use super::{changes, recovery, verify};
-use crate::admin::backend::{Answer, MemberView, Role, State, open_members};
+use crate::admin::backend::{Answer, Load, MemberView, Role, State, open_members};
 use crate::admin::refusal::Code;
 use crate::admin::{
     Action, AdminBackend, ClusterFacts, ClusterView, DigestView, Done, Preflight, Refusal,
@@ -23,7 +23,7 @@ use crate::admin::{
 use crate::commands::feature_level;
 use crate::config::live::Shown;
 use crate::identity::Marks;
-use crate::server::{Replica, Server};
+use crate::server::{Allocator, Replica, Server};
 
 /// What a node says about itself to another.
 #[derive(Debug, Clone, Serialize, Deserialize, Default)]
@@ -54,6 +54,9 @@ pub(super) struct Report {
     pub(super) doubles: Vec<NodeId>,
     pub(super) digest: Option<String>,
     pub(super) error: Option<String>,
+    /// See [`MemberView`].
+    pub(super) unheard: Vec<NodeId>,
+    pub(super) load: Option<Load>,
     /// What takes long there now.
     pub(super) busy: Vec<String>,
     /// What is wrong with its machine.
@@ -80,6 +83,8 @@ pub(super) async fn report(server: &Arc<Server>, replica: &Arc<Replica>, digest_
         level: feature_level(),
         barred: replica.barred().map(|barred| barred.why(&format!("node {}", status.node))),
         marks: replica.marked().marks,
+        unheard: super::events::unheard(&replica.consensus, &status).collect(),
+        load: Some(load(server)),
         drained: replica.is_drained(),
         doubles: replica.consensus.doubles(),
         ..Report::default()
@@ -91,6 +96,17 @@ pub(super) async fn report(server: &Arc<Server>, replica: &Arc<Replica>, digest_
         }
     }
     report
+}
+
+fn load(server: &Server) -> Load {
+    let counters = &server.telemetry.counters;
+    Load {
+        uptime_ms: server.started.elapsed().as_millis() as u64,
+        clients: server.clients.len() as u64,
+        commands: counters.commands_processed.get(),
+        errors: counters.errors_replied.get(),
+        memory_bytes: Allocator::now().allocated,
+    }
 }
 
 /// What has kept this node busy for a while, with the time it took so far.
@@ -323,6 +339,8 @@ fn member_view(
         busy: report.map_or_else(Vec::new, |r| r.busy.clone()),
         requires_password: report.and_then(|r| r.requires_password),
         level: report.map(|r| r.level),
+        unheard: report.map_or_else(Vec::new, |r| r.unheard.clone()),
+        load: report.and_then(|r| r.load),
     }
 }
 

@@ -65,13 +65,29 @@ fn of_machine(consensus: &Consensus<Keyspace>) -> impl Iterator<Item = Trouble> 
     let skew_ms = consensus.agreed_time_ms().abs_diff(wall_clock_ms());
     let clock = (skew_ms > SKEW_MS_MAX).then(|| Trouble {
         what: format!("the clock of node {node} differs from the majority's, by which keys expire"),
-        help: "set it".into(),
+        help: "set it: timedatectl set-ntp true".into(),
     });
     let disk = (consensus.room() != Room::Enough).then(|| Trouble {
         what: format!("the disk of node {node} is full (storage.disk_free_min)"),
         help: "make room on it".into(),
     });
     clock.into_iter().chain(disk)
+}
+
+/// Members that this node probes, and that have not answered lately or at all.
+pub(super) fn unheard(
+    consensus: &Consensus<Keyspace>,
+    status: &Status,
+) -> impl Iterator<Item = NodeId> {
+    // Learners do not ask each other.
+    let is_probed =
+        |id: &NodeId| status.voters.contains(id) || status.voters.contains(&status.node);
+    let is_silent = |id: &NodeId| consensus.silence_of(*id).is_none_or(|it| it > SILENCE_MAX);
+    status
+        .members
+        .keys()
+        .copied()
+        .filter(move |id| *id != status.node && is_probed(id) && is_silent(id))
 }
 
 /// Members that answer no more, and voters that never have since they were `met`.

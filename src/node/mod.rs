@@ -35,12 +35,12 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use crate::cli::Failure;
 use crate::cli::startup::Started;
+use crate::cli::{Failure, data_failure};
 use crate::clock::now;
 use crate::config::Live;
 use crate::config::files::CLIENTS_MIN;
-use crate::identity::{DataDir, DataError};
+use crate::identity::DataDir;
 use crate::server::{self, Control, FirstUsers, Server};
 use crate::telemetry::{self, Metrics, logging};
 
@@ -170,26 +170,6 @@ async fn serve_http(
     };
     if let Err(error) = crate::admin::serve(listener, backend, limits, stop).await {
         tracing::error!(%error, "HTTP is no longer served");
-    }
-}
-
-fn data_failure(error: DataError) -> Failure {
-    let failure = Failure::new(error.to_string());
-    match error {
-        DataError::InUse(_) => failure.help("give every node a --data-dir of its own"),
-        DataError::Foreign(_) => failure.help("choose an empty --data-dir"),
-        DataError::Stray(_) => failure.help("move it away"),
-        DataError::Format { .. } => failure.help("run the version that wrote it"),
-        DataError::Missing(_) => failure.help(
-            "restore it; if it is lost, remove this node from its cluster and join again with an \
-             empty --data-dir",
-        ),
-        DataError::Copied(_) => failure.help(
-            "start it in the original; if that is gone and this is all that was in it when it last \
-             ran, start with --original-is-gone; else remove this node from its cluster and join \
-             again with an empty --data-dir",
-        ),
-        DataError::Io { .. } | DataError::Damaged(_) => failure,
     }
 }
 

@@ -14,7 +14,7 @@ use futures::future::join_all;
 use raft::{NodeId, Status};
 
 use super::backend::{facts, stay};
-use super::{orders, removal};
+use super::{events, orders, removal};
 use crate::admin::{ClusterFacts, Code, Done, Refusal};
 use crate::server::{Barred, Replica, Request, Server};
 
@@ -105,12 +105,11 @@ pub(super) async fn watch(server: Arc<Server>) {
 
 async fn is_given_up(replica: &Replica, cluster: &String) -> bool {
     let (consensus, status) = (&replica.consensus, replica.consensus.status());
-    // Learners do not hear of each other anyway.
-    let is_probed = |id| status.voters.contains(id) || status.voters.contains(&status.node);
-    let is_silent = |id: &NodeId| consensus.silence_of(*id).is_none_or(|silence| silence > PERIOD);
-    let has_contact = consensus.contact().is_ok();
-    let others = status.members.iter().filter(|(id, _)| **id != status.node);
-    let missed = others.filter(|(id, _)| !has_contact || (is_probed(*id) && is_silent(id)));
-    let reports = join_all(missed.map(|(_, node)| removal::ask(replica, node))).await;
+    let missed: Vec<NodeId> = match consensus.contact() {
+        Ok(()) => events::unheard(consensus, &status).collect(),
+        Err(_) => status.members.keys().copied().filter(|id| *id != status.node).collect(),
+    };
+    let reports =
+        join_all(missed.iter().map(|id| removal::ask(replica, &status.members[id]))).await;
     reports.iter().flatten().any(|report| report.marks.given_up.contains(cluster))
 }

@@ -65,7 +65,7 @@ use crate::threads::Threads;
 
 pub use access::watch_users;
 pub use admin::{
-    Blocked, FirstUsers, MemoryMarks, RunningScripts, Saves, SlowLog, announce_changes,
+    Allocator, Blocked, FirstUsers, MemoryMarks, RunningScripts, Saves, SlowLog, announce_changes,
     save_at_points,
 };
 pub use barred::Barred;

@@ -47,7 +47,8 @@ pub struct Allocator {
 }
 
 impl Allocator {
-    fn now() -> Self {
+    /// As of this moment.
+    pub fn now() -> Self {
         // Its figures are those of the last epoch; an allocator without figures shows zeros.
         let _ = epoch::advance();
         let bytes = |figure: Result<usize, _>| figure.unwrap_or_default() as u64;

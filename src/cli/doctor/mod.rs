@@ -1,0 +1,97 @@
+//! `talus doctor`: what would keep a node from starting or from doing well, and the command that mends it.
+//!
+//! It takes the settings as `talus serve` does. `machine` looks at disk and kernel, `node` at data directory and
+//! ports, and `cluster` at what the node says if it runs.
+//!
+//! Invariants
+//! * Nothing is changed, and no file is left.
+
+mod cluster;
+mod machine;
+mod node;
+
+use super::failure::Failure;
+use super::flags::Settings;
+use clap::Args;
+use std::fmt;
+use std::process::ExitCode;
+
+#[derive(Args)]
+pub struct Doctor {
+    #[command(flatten)]
+    settings: Settings,
+}
+
+/// How bad it is; also the exit code.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Grade {
+    Ok = 0,
+    Warning = 1,
+    Failure = 2,
+}
+
+/// What one check has found.
+#[derive(Debug)]
+struct Finding {
+    grade: Grade,
+    topic: &'static str,
+    /// What is so, and why it matters.
+    text: String,
+    mend: Option<String>,
+}
+
+impl Finding {
+    fn ok(topic: &'static str, text: impl Into<String>) -> Self {
+        Self { grade: Grade::Ok, topic, text: text.into(), mend: None }
+    }
+
+    /// Makes it a warning if `is_bad`, and says `why` that matters.
+    fn warn_if(self, is_bad: bool, why: &str, mend: impl Into<String>) -> Self {
+        if !is_bad {
+            return self;
+        }
+        let text = format!("{}: {why}", self.text);
+        Self { grade: Grade::Warning, text, mend: Some(mend.into()), ..self }
+    }
+
+    fn warning(topic: &'static str, text: impl Into<String>, mend: Option<String>) -> Self {
+        Self { grade: Grade::Warning, topic, text: text.into(), mend }
+    }
+
+    fn failure(topic: &'static str, text: impl Into<String>, mend: impl Into<String>) -> Self {
+        Self { grade: Grade::Failure, topic, text: text.into(), mend: Some(mend.into()) }
+    }
+
+    fn of(topic: &'static str, failure: Failure) -> Vec<Self> {
+        let finding = |(text, mend)| Self { grade: Grade::Failure, topic, text, mend };
+        failure.into_reasons().into_iter().map(finding).collect()
+    }
+}
+
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let grade = ["ok", "warn", "FAIL"][self.grade as usize];
+        writeln!(f, " {grade:<4}  {:<11} {}", self.topic, self.text)?;
+        self.mend.iter().try_for_each(|mend| writeln!(f, "{:19}mend: {mend}", ""))
+    }
+}
+
+impl Doctor {
+    pub fn run(self) -> ExitCode {
+        let findings = self.examine();
+        findings.iter().for_each(|finding| print!("{finding}"));
+        findings.iter().map(|finding| finding.grade as u8).max().unwrap_or(0).into()
+    }
+
+    fn examine(self) -> Vec<Finding> {
+        let loaded = match self.settings.load() {
+            Ok(loaded) => loaded,
+            Err(failure) => return Finding::of("settings", failure),
+        };
+        let mut findings = vec![Finding::ok("settings", "are known, and fit together")];
+        findings.extend(loaded.warnings.iter().map(|it| Finding::warning("settings", it, None)));
+        findings.extend(machine::examine(&loaded.config));
+        findings.extend(node::examine(&loaded.config));
+        findings
+    }
+}
