@@ -36,7 +36,7 @@ COMPAT := tests/compatibility/run.py --talus $(RELEASE)/talus --tests $(REDIS_TE
 ARGS ?=
 
 .PHONY: run build dist test quick differential compat lint doc jepsen jepsen-full jepsen-mutants simulate bench fix
-.PHONY: setup setup-test setup-compat setup-node setup-clients setup-jepsen setup-jepsen-full setup-bench
+.PHONY: upgrade setup setup-test setup-compat setup-node setup-clients setup-jepsen setup-jepsen-full setup-bench
 
 run: build
 	$(RELEASE)/talus serve $(ARGS)
@@ -77,6 +77,18 @@ differential: setup-test
 # Redis's own tests, all of them; some units: make compat ARGS="type/hash keyspace"
 compat: build setup-test $(REDIS_TESTS)
 	$(COMPAT) $(ARGS)
+
+# A rolling upgrade from another commit and back, under load: make upgrade FROM=HEAD~5; from a binary: PREVIOUS=/path/talus.
+# That commit gets a target directory of its own, RocksDB included: cargo would take its files for those of this one.
+FROM ?= HEAD~1
+OLDER := $(CACHE)/previous
+upgrade: setup
+ifndef PREVIOUS
+	rm -rf $(OLDER)/source && mkdir -p $(OLDER)/source && git archive $(FROM) | tar -xm -C $(OLDER)/source
+	cd $(OLDER)/source && CARGO_TARGET_DIR=$(OLDER)/target cargo build --locked --release --bin talus
+endif
+	TALUS_PREVIOUS=$(abspath $(or $(PREVIOUS),$(OLDER)/target/release/talus)) \
+	  cargo test $(CARGO_FLAGS) --test cluster rolling:: -- --ignored
 
 # As many seeds as fit: make simulate ARGS="--minutes 240"; one again: ARGS="--first 17 --seeds 1".
 simulate: setup

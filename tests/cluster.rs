@@ -54,6 +54,8 @@ mod reads;
 mod recovery;
 #[path = "cluster/retries.rs"]
 mod retries;
+#[path = "cluster/rolling.rs"]
+mod rolling;
 #[path = "cluster/scripts.rs"]
 mod scripts;
 #[path = "cluster/settings.rs"]

@@ -319,6 +319,20 @@ impl Cluster {
         cluster
     }
 
+    /// So many voters of another version.
+    pub fn start_as(program: &Path, voters: usize) -> Self {
+        let mut cluster = Self { nodes: Vec::new(), dir: tempfile::tempdir().unwrap() };
+        for number in 0..voters {
+            let founder = cluster.nodes.first().map(Node::address);
+            let args: Vec<&str> = founder.iter().flat_map(|it| ["--join", it]).collect();
+            cluster.nodes.push(Node::new(cluster.dir().join(format!("older-{number}")), &args));
+            cluster.nodes[number].run_as(program.into());
+            cluster.nodes[number].restart();
+        }
+        cluster.wait_for("all to vote", |c| c.voters() == voters);
+        cluster
+    }
+
     /// A voter with its data in each of these directories.
     pub fn start_in(dirs: &[PathBuf], args: &[&str]) -> Self {
         let founder = Node::start_in(dirs[0].clone(), args);
