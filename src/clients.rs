@@ -101,10 +101,14 @@ impl Client {
         }
     }
 
+    /// Stands for somebody who is no Redis client.
+    pub fn passing(address: SocketAddr) -> Self {
+        Self::new(0, address, SocketAddr::from(([0; 4], 0)), -1)
+    }
+
     /// Stands for a connection of which only the user is known.
     pub fn unknown(user: Arc<User>) -> Self {
-        let nowhere = SocketAddr::from(([0; 4], 0));
-        let client = Self::new(0, nowhere, nowhere, -1);
+        let client = Self::passing(SocketAddr::from(([0; 4], 0)));
         client.login.begin(user);
         client
     }

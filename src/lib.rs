@@ -21,6 +21,7 @@ pub mod server;
 pub mod session;
 pub mod telemetry;
 pub mod threads;
+pub mod tls;
 
 // What tests of the whole crate use is used by its own as well, under the same name.
 #[cfg(test)]

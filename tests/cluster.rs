@@ -62,8 +62,12 @@ mod scripts;
 mod settings;
 #[path = "cluster/stats.rs"]
 mod stats;
+#[path = "cluster/strangers.rs"]
+mod strangers;
 #[path = "cluster/sync.rs"]
 mod sync;
+#[path = "cluster/tls.rs"]
+mod tls;
 #[path = "cluster/tracking.rs"]
 mod tracking;
 #[path = "cluster/upgrade.rs"]

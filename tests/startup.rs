@@ -85,14 +85,14 @@ fn an_unknown_setting_is_named_with_its_place() {
     let toml = file("a.toml", "[raft]\nheartbeat_ms = 100\nheartbeats = 3\n");
     let section = file("b.toml", "[rafts]\nheartbeat_ms = 100\n");
     let redis = file("c.conf", "port 7000\nno-such-thing yes\n");
-    let value = file("d.toml", "[server]\nport = 0\n");
+    let value = file("d.toml", "[server]\nport = 70000\n");
     let with = |option: &str, value: &str, why: &str| {
         assert_refused(&["--data-dir", &data, option, value], why);
     };
     with("--config", &toml, "a.toml:3: unknown setting 'raft.heartbeats'");
     with("--config", &section, "b.toml:1: unknown section [rafts]");
     with("--config", &redis, "c.conf:2: unknown setting 'no-such-thing'");
-    with("--config", &value, "d.toml:2: 'server.port' cannot be '0'");
+    with("--config", &value, "d.toml:2: 'server.port' cannot be '70000'");
     with("--config", &(toml.clone() + ".gone"), "a.toml.gone");
     with("--set", "raft.heartbeats=3", "unknown setting 'raft.heartbeats'");
     with("--set", "raft.heartbeat_ms=soon", "'raft.heartbeat_ms' cannot be 'soon'");

@@ -69,7 +69,7 @@ pub trait Wire: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Wire for T {}
 
-/// Reaches an address over something else than TCP.
+/// Reaches an address over something else than bare TCP.
 pub type Dial = Arc<dyn Fn(&str) -> BoxFuture<'static, io::Result<Box<dyn Wire>>> + Send + Sync>;
 
 /// An address that is none.
@@ -97,6 +97,13 @@ impl Peers {
     /// The same over another network than TCP's.
     pub fn over(dial: Dial, handle: Handle, options: PeerOptions) -> Self {
         let dial = Some(dial);
+        Self(Arc::new(Inner { handle, options, dial, channels: Mutex::default() }))
+    }
+
+    /// Other connections, which are made in the same way and driven by another runtime.
+    #[must_use]
+    pub fn apart(&self, handle: Handle) -> Self {
+        let (options, dial) = (self.0.options.clone(), self.0.dial.clone());
         Self(Arc::new(Inner { handle, options, dial, channels: Mutex::default() }))
     }
 

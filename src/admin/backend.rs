@@ -15,6 +15,8 @@ pub type Answer<'a, T> = BoxFuture<'a, Result<T, Refusal>>;
 
 /// A node, seen by those who administer it.
 pub trait AdminBackend: Send + Sync + 'static {
+    /// Whether a user's password is right, and the user has a right.
+    fn admit(&self, login: Login, right: Right) -> Answer<'_, ()>;
     /// Whether clients should be sent here; if not, why not.
     fn ready(&self) -> Result<(), String>;
     /// The cluster as far as it can be known now. Answers without a leader, too: members that
@@ -36,6 +38,38 @@ pub trait AdminBackend: Send + Sync + 'static {
     fn metrics(&self) -> String;
     /// The configuration of this node.
     fn settings(&self) -> Vec<Shown>;
+}
+
+/// Who somebody says they are.
+pub struct Login {
+    /// Where they are.
+    pub address: std::net::SocketAddr,
+    /// The name of a user of ACL.
+    pub user: Vec<u8>,
+    /// Its password.
+    pub password: Vec<u8>,
+}
+
+/// What a user needs for a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Right {
+    /// To see metrics and the state of the cluster.
+    Look,
+    /// To see the settings.
+    SeeSettings,
+    /// To change anything.
+    Change,
+}
+
+impl Right {
+    /// Whoever may make this request of Redis's has it.
+    pub fn request(self) -> &'static [&'static str] {
+        match self {
+            Right::Look => &["INFO"],
+            Right::SeeSettings => &["CONFIG", "GET", "*"],
+            Right::Change => &["CONFIG", "SET", "", ""],
+        }
+    }
 }
 
 /// What may be asked of the leader. This is also how it travels between nodes, where an older

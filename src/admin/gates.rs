@@ -1,11 +1,17 @@
-//! What every request passes before its handler: time, origin, token.
+//! What every request passes before its handler: time, origin, token or user.
 
 use super::Limits;
+use super::backend::{AdminBackend, Login, Right};
+use super::listener::Peer;
 use super::refusal::{Code, Refusal};
-use axum::extract::{Request, State};
+use crate::config::address::host_and_port;
+use axum::extract::{ConnectInfo, Request, State};
 use axum::http::{Method, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 
 /// Gives a request up that takes too long. What it asked for may still happen.
 pub async fn in_time(State(limits): State<Limits>, request: Request, next: Next) -> Response {
@@ -30,20 +36,62 @@ fn is_harmless(request: &Request) -> bool {
     let header = |name| request.headers().get(name).and_then(|value| value.to_str().ok());
     let host = header(header::HOST);
     let own = |origin: &str| origin.split_once("://").map(|(_, authority)| authority) == host;
-    let reads = [Method::GET, Method::HEAD].contains(request.method());
-    reads || header(header::ORIGIN).is_none_or(own)
+    reads(request) || header(header::ORIGIN).is_none_or(own)
 }
 
-/// Asks for the token, if there is one.
-pub async fn authorized(State(limits): State<Limits>, request: Request, next: Next) -> Response {
+fn reads(request: &Request) -> bool {
+    [Method::GET, Method::HEAD].contains(request.method())
+}
+
+/// Lets in who has the token, or is a user with the right to the request; while there is no token, also
+/// whoever is on this machine.
+pub async fn authorized(
+    State((limits, backend)): State<(Limits, Arc<dyn AdminBackend>)>,
+    ConnectInfo(Peer(address)): ConnectInfo<Peer>,
+    request: Request,
+    next: Next,
+) -> Result<Response, Refusal> {
     let sent = request.headers().get(header::AUTHORIZATION).map(|value| value.as_bytes());
-    let sent = sent.and_then(|value| value.strip_prefix(b"Bearer ")).unwrap_or_default();
-    if limits.token.is_empty() || equal(sent, limits.token.as_bytes()) {
-        return next.run(request).await;
+    let sent = |scheme: &[u8]| sent?.strip_prefix(scheme);
+    let is_admitted = match limits.token.as_bytes() {
+        [] => is_local(address, &request),
+        token => sent(b"Bearer ").is_some_and(|sent| equal(sent, token)),
+    };
+    if !is_admitted {
+        let login = sent(b"Basic ").and_then(|sent| login(address, sent)).ok_or_else(|| {
+            Refusal::new(Code::Unauthorized, "the token is missing or wrong").help(
+                "send `Authorization: Bearer …` with the value of admin.token, or a user and \
+                 password (Basic)",
+            )
+        })?;
+        backend.admit(login, right_to(&request)).await?;
     }
-    Refusal::new(Code::Unauthorized, "the token is missing or wrong")
-        .help("send `Authorization: Bearer …` with the value of admin.token")
-        .into_response()
+    Ok(next.run(request).await)
+}
+
+/// A page from elsewhere can point its own name at this machine, and is then of the same origin. So
+/// only names count that nobody else can have.
+fn is_local(address: SocketAddr, request: &Request) -> bool {
+    let is_own = |(host, _): (String, u16)| host == "localhost" || host.parse::<IpAddr>().is_ok();
+    let names_own = |host: &header::HeaderValue| {
+        host.to_str().ok().and_then(|host| host_and_port(host, 0)).is_some_and(is_own)
+    };
+    let host = request.headers().get(header::HOST);
+    address.ip().to_canonical().is_loopback() && host.is_none_or(names_own)
+}
+
+fn login(address: SocketAddr, encoded: &[u8]) -> Option<Login> {
+    let text = BASE64_STANDARD.decode(encoded).ok()?;
+    let (user, password) = text.split_at(text.iter().position(|byte| *byte == b':')?);
+    Some(Login { address, user: user.to_vec(), password: password[1..].to_vec() })
+}
+
+fn right_to(request: &Request) -> Right {
+    match request.uri().path() {
+        _ if !reads(request) => Right::Change,
+        "/v1/config" => Right::SeeSettings,
+        _ => Right::Look,
+    }
 }
 
 /// Compares in a time that depends on the lengths only.

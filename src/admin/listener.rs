@@ -1,6 +1,8 @@
 //! Accepting HTTP connections: so many at a time, and none that stays silent for ever.
 
-use axum::serve::Listener;
+use crate::tls::{self, Accepted, Stream, Tls};
+use axum::extract::connect_info::Connected;
+use axum::serve::{IncomingStream, Listener};
 use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
@@ -9,22 +11,38 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::net::TcpListener;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::{Instant, Sleep};
 
 /// A listener that accepts while there is room.
 pub struct Limited {
-    listener: TcpListener,
-    room: Arc<Semaphore>,
+    accepted: mpsc::Receiver<Accepted<Stream>>,
+    address: SocketAddr,
     idle_max: Duration,
 }
 
 impl Limited {
     /// At most `connections_max` at a time, each closed when nothing was read for `idle_max`.
-    pub fn new(listener: TcpListener, connections_max: u32, idle_max: Duration) -> Limited {
-        let room = Arc::new(Semaphore::new(connections_max as usize));
-        Limited { listener, room, idle_max }
+    pub fn new(
+        listener: TcpListener,
+        tls: Option<Arc<Tls>>,
+        connections_max: u32,
+        idle_max: Duration,
+    ) -> io::Result<Limited> {
+        let address = listener.local_addr()?;
+        let handshake = move |stream| {
+            let tls = tls.clone();
+            async move {
+                match tls {
+                    Some(tls) => tls.accept_http(stream).await,
+                    None => Ok(Stream::new(stream)),
+                }
+            }
+        };
+        let accepted =
+            tls::accept(listener, connections_max as usize, "a client of HTTP", handshake);
+        Ok(Limited { accepted, address, idle_max })
     }
 }
 
@@ -33,21 +51,32 @@ impl Listener for Limited {
     type Addr = SocketAddr;
 
     async fn accept(&mut self) -> (Connection, SocketAddr) {
-        let room = self.room.clone().acquire_owned().await;
-        let place = room.expect("the semaphore is never closed");
-        let (stream, address) = Listener::accept(&mut self.listener).await;
+        // Nobody accepts any more only while the process ends.
+        let Some(Accepted { stream, address, place }) = self.accepted.recv().await else {
+            return std::future::pending().await;
+        };
         let idle = Box::pin(tokio::time::sleep(self.idle_max));
         (Connection { stream, idle, idle_max: self.idle_max, _place: place }, address)
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.listener.local_addr()
+        Ok(self.address)
+    }
+}
+
+/// Where a request comes from.
+#[derive(Clone)]
+pub struct Peer(pub SocketAddr);
+
+impl Connected<IncomingStream<'_, Limited>> for Peer {
+    fn connect_info(stream: IncomingStream<'_, Limited>) -> Self {
+        Peer(*stream.remote_addr())
     }
 }
 
 /// A connection that holds its place and watches how long it has been silent.
 pub struct Connection {
-    stream: TcpStream,
+    stream: Stream,
     idle: Pin<Box<Sleep>>,
     idle_max: Duration,
     _place: OwnedSemaphorePermit,

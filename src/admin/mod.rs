@@ -6,7 +6,9 @@
 //! Invariants
 //! * A request is bounded in size and time, connections in number and silence.
 //! * What is refused says why, and what to do instead, as JSON.
-//! * Nothing changes for a web page of another origin, nor without the token if there is one.
+//! * Nothing changes for a web page of another origin.
+//! * Without the token or a user, only health and the description are told; all else only on this
+//!   machine, and only while there is no token.
 
 pub mod backend;
 mod gates;
@@ -18,11 +20,12 @@ pub mod routes;
 pub(crate) mod tests;
 
 use crate::config::Config;
+use crate::tls::Tls;
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::middleware::{from_fn, from_fn_with_state};
 pub use backend::{Action, AdminBackend, ClusterFacts, ClusterView, DigestView, Done};
-use listener::Limited;
+use listener::{Limited, Peer};
 pub use preflight::Preflight;
 pub use refusal::{Code, Refusal};
 use std::future::Future;
@@ -36,7 +39,7 @@ const BODY_BYTES_MAX: usize = 64 << 10;
 /// What a request must keep to.
 #[derive(Debug, Clone)]
 pub struct Limits {
-    /// What `Authorization: Bearer` must carry; empty: nothing.
+    /// What `Authorization: Bearer` must carry; empty: there is none.
     pub token: Arc<str>,
     /// When a request is given up.
     pub request_timeout: Duration,
@@ -58,7 +61,7 @@ impl Limits {
 /// All paths, answered by `backend`.
 pub fn router(backend: Arc<dyn AdminBackend>, limits: &Limits) -> Router {
     let guarded = routes::guarded()
-        .route_layer(from_fn_with_state(limits.clone(), gates::authorized))
+        .route_layer(from_fn_with_state((limits.clone(), backend.clone()), gates::authorized))
         .route_layer(from_fn(gates::same_origin));
     routes::open()
         .merge(guarded)
@@ -69,16 +72,18 @@ pub fn router(backend: Arc<dyn AdminBackend>, limits: &Limits) -> Router {
         .with_state(backend)
 }
 
-/// Serves HTTP on `listener` until `stop` is ready and requests in progress are answered.
+/// Serves HTTP on `listener`, over `tls` if given, until `stop` is ready and requests in progress are
+/// answered.
 pub async fn serve(
     listener: TcpListener,
+    tls: Option<Arc<Tls>>,
     backend: Arc<dyn AdminBackend>,
     limits: Limits,
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> io::Result<()> {
     const GRACE: Duration = Duration::from_secs(15);
     let idle_max = limits.request_timeout + GRACE;
-    let router = router(backend, &limits);
-    let listener = Limited::new(listener, limits.connections_max, idle_max);
+    let router = router(backend, &limits).into_make_service_with_connect_info::<Peer>();
+    let listener = Limited::new(listener, tls, limits.connections_max, idle_max)?;
     axum::serve(listener, router).with_graceful_shutdown(stop).await
 }

@@ -26,9 +26,9 @@ pub struct Refusal {
 pub enum Code {
     /// The request cannot be understood.
     BadRequest,
-    /// The token is missing or wrong.
+    /// The token, or the password of a user, is missing or wrong.
     Unauthorized,
-    /// A web page of another origin may not do this.
+    /// This user, or a web page of another origin, may not do this.
     Forbidden,
     /// There is no such member or path.
     NotFound,

@@ -21,18 +21,18 @@ type Forced = Result<Query<Force>, QueryRejection>;
 type Input<T> = Result<Json<T>, JsonRejection>;
 type Output<T> = Result<Json<T>, Refusal>;
 
-/// What needs no token.
+/// What is for everybody.
 pub fn open() -> Router<Arc<dyn AdminBackend>> {
     Router::new()
         .route("/health/live", get(live))
         .route("/health/ready", get(ready))
-        .route("/metrics", get(metrics))
         .route("/api/openapi.json", get(openapi))
 }
 
-/// What needs the token, if there is one.
+/// What needs the token or a user, or else to come from this machine.
 pub fn guarded() -> Router<Arc<dyn AdminBackend>> {
     Router::new()
+        .route("/metrics", get(metrics))
         .route("/v1/cluster", get(cluster))
         .route("/v1/members", post(add_learner))
         .route("/v1/members/{id}", delete(remove))

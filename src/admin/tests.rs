@@ -63,6 +63,16 @@ pub(crate) fn facts(states: &[State]) -> ClusterFacts {
 }
 
 impl AdminBackend for Fake {
+    /// Its one user may look.
+    fn admit(&self, login: Login, right: Right) -> Answer<'_, ()> {
+        let answer = match (&login.user[..], &login.password[..], right) {
+            (b"ann", b"a:b", Right::Look) => Ok(()),
+            (b"ann", b"a:b", _) => Err(Refusal::new(Code::Forbidden, "no right")),
+            _ => Err(Refusal::new(Code::Unauthorized, "wrong")),
+        };
+        async move { answer }.boxed()
+    }
+
     fn ready(&self) -> Result<(), String> {
         self.unready.clone().map_or(Ok(()), Err)
     }
@@ -130,7 +140,7 @@ impl Server {
         let address = listener.local_addr().expect("it is bound");
         let backend = Arc::new(backend);
         let never = futures::future::pending();
-        tokio::spawn(serve(listener, backend.clone(), limits(token), never));
+        tokio::spawn(serve(listener, None, backend.clone(), limits(token), never));
         Server { backend, address }
     }
 
@@ -261,14 +271,41 @@ async fn a_refusal_says_what_it_would_break() {
 }
 
 #[tokio::test]
-async fn the_token_guards_v1_only() {
+async fn the_token_guards_all_but_health_and_the_description() {
     let server = Server::start(Fake::default(), "secret").await;
     for header in ["", "Authorization: secret\r\n", "Authorization: Bearer secreT\r\n"] {
         assert_eq!(server.raw("GET /v1/cluster", header, "").await.0, 401);
     }
     assert_eq!(server.raw("GET /v1/cluster", "Authorization: Bearer secret\r\n", "").await.0, 200);
-    for path in ["/health/live", "/health/ready", "/metrics", "/api/openapi.json"] {
+    assert_eq!(server.raw("GET /metrics", "", "").await.0, 401);
+    for path in ["/health/live", "/health/ready", "/api/openapi.json"] {
         assert_eq!(server.raw(&format!("GET {path}"), "", "").await.0, 200, "{path}");
+    }
+}
+
+#[tokio::test]
+async fn without_a_token_others_than_this_machine_need_a_user_with_the_right() {
+    use tonic::codegen::Service;
+    const ANN: &str = "Basic YW5uOmE6Yg==";
+    let mut router = router(Arc::new(Fake::default()), &limits(""));
+    let (here, there) = ([127, 0, 0, 1], [10, 0, 0, 9]);
+    for (from, host, sent, method, path, status) in [
+        (here, "localhost:1", "", "POST", "/v1/snapshot", 200),
+        (here, "[::1]:1", "", "GET", "/v1/config", 200),
+        (here, "evil.example:1", "", "POST", "/v1/snapshot", 401),
+        (there, "localhost", "", "GET", "/metrics", 401),
+        (there, "localhost", "Bearer ", "GET", "/v1/cluster", 401),
+        (there, "db", "Basic YW5uOmE=", "GET", "/v1/cluster", 401),
+        (there, "db", "", "GET", "/health/ready", 200),
+        (there, "db", ANN, "GET", "/metrics", 200),
+        (there, "db", ANN, "GET", "/v1/config", 403),
+        (there, "db", ANN, "POST", "/v1/snapshot", 403),
+    ] {
+        let request = axum::extract::Request::builder().method(method).uri(path);
+        let request = request.header("Host", host).header("Authorization", sent);
+        let request = request.extension(axum::extract::ConnectInfo(Peer((from, 1).into())));
+        let answer = router.call(request.body(axum::body::Body::empty()).expect("a request")).await;
+        assert_eq!(answer.expect("an answer").status(), status, "{from:?} {host} {sent} {path}");
     }
 }
 
@@ -298,7 +335,8 @@ async fn readiness_has_a_reason() {
 async fn silent_connections_do_not_keep_others_out_for_ever() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("it is bound");
-    let listener = Limited::new(listener, 1, Duration::from_millis(100));
+    let listener =
+        Limited::new(listener, None, 1, Duration::from_millis(100)).expect("it is bound");
     let router = router(Arc::new(Fake::default()), &limits(""));
     tokio::spawn(async move { axum::serve(listener, router).await });
     let silent = TcpStream::connect(address).await.expect("it listens");

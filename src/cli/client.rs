@@ -2,35 +2,44 @@
 
 use super::failure::Failure;
 use crate::admin::Refusal;
+use rustls::pki_types::CertificateDer;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::time::Duration;
 use ureq::Agent;
 use ureq::http::{Method, Request};
+use ureq::tls::{Certificate, TlsConfig};
 
 /// Speaks to the first of several addresses that can be reached.
 #[derive(Clone)]
 pub struct Client {
     agent: Agent,
     urls: Vec<String>,
-    token: Option<String>,
+    /// The value of `Authorization`.
+    authorization: Option<String>,
+    timeout: Duration,
 }
 
 impl Client {
     /// `urls` may lack `http://`.
     pub fn new(urls: &[String], token: Option<String>, timeout: Duration) -> Client {
-        const CONNECT_MAX: Duration = Duration::from_secs(3);
-        let agent = Agent::config_builder()
-            .timeout_global(Some(timeout))
-            .timeout_connect(Some(CONNECT_MAX.min(timeout)))
-            .http_status_as_error(false)
-            .proxy(None)
-            .build();
         let complete = |url: &String| match url.contains("://") {
             true => url.trim_end_matches('/').to_owned(),
             false => format!("http://{url}"),
         };
-        Client { agent: agent.into(), urls: urls.iter().map(complete).collect(), token }
+        let authorization = token.map(|token| format!("Bearer {token}"));
+        let urls = urls.iter().map(complete).collect();
+        Client { agent: agent(timeout, &[]), urls, authorization, timeout }
+    }
+
+    /// Sends this instead of a token.
+    pub fn authorize(&mut self, authorization: String) {
+        self.authorization = Some(authorization);
+    }
+
+    /// Believes certificates of these CAs; until then, none.
+    pub fn trust(&mut self, roots: &[CertificateDer]) {
+        self.agent = agent(self.timeout, roots);
     }
 
     /// The answer to `METHOD path` with `body`.
@@ -56,8 +65,8 @@ impl Client {
 
     fn send(&self, method: &Method, url: &str, body: &str) -> Result<(u16, String), ureq::Error> {
         let mut request = Request::builder().method(method).uri(url);
-        if let Some(token) = &self.token {
-            request = request.header("Authorization", format!("Bearer {token}"));
+        if let Some(authorization) = &self.authorization {
+            request = request.header("Authorization", authorization);
         }
         if !body.is_empty() {
             request = request.header("Content-Type", "application/json");
@@ -68,6 +77,22 @@ impl Client {
         };
         Ok((response.status().as_u16(), response.body_mut().read_to_string()?))
     }
+}
+
+fn agent(timeout: Duration, roots: &[CertificateDer]) -> Agent {
+    const CONNECT_MAX: Duration = Duration::from_secs(3);
+    let roots = roots.iter().map(|root| Certificate::from_der(root).to_owned());
+    let tls = TlsConfig::builder()
+        .root_certs(roots.into())
+        .unversioned_rustls_crypto_provider(crate::tls::provider());
+    Agent::config_builder()
+        .timeout_global(Some(timeout))
+        .timeout_connect(Some(CONNECT_MAX.min(timeout)))
+        .http_status_as_error(false)
+        .proxy(None)
+        .tls_config(tls.build())
+        .build()
+        .into()
 }
 
 fn is_unreached(error: &ureq::Error) -> bool {
@@ -84,7 +109,7 @@ fn is_unreached(error: &ureq::Error) -> bool {
 
 fn unreachable(url: &str, error: &ureq::Error) -> Failure {
     Failure::new(format!("{url} does not answer: {error}"))
-        .help("give the HTTP address of a running node with --url")
+        .help("give the HTTP address of a running node with --url; https:// needs --ca-cert-file")
         .not_asked()
 }
 

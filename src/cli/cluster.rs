@@ -1,5 +1,6 @@
 //! `talus cluster …`: look at a cluster and change it, through any of its nodes.
 
+use super::access::Access;
 use super::change::{Change, Request, request};
 use super::client::Client;
 use super::failure::Failure;
@@ -12,7 +13,6 @@ use clap::{Args, Subcommand, ValueEnum};
 use serde::Serialize;
 use serde_json::json;
 use std::io::Write;
-use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 use ureq::http::Method;
@@ -30,9 +30,8 @@ pub struct Remote {
         default_values_t = [own_url()]
     )]
     url: Vec<String>,
-    /// File with the token (admin.token), if the nodes ask for one
-    #[arg(long, global = true, value_name = "FILE", env = "TALUS_TOKEN_FILE")]
-    token_file: Option<PathBuf>,
+    #[command(flatten)]
+    access: Access,
     /// Seconds to wait for an answer
     #[arg(long, global = true, value_name = "SECONDS", default_value_t = 70)]
     timeout: u64,
@@ -40,8 +39,7 @@ pub struct Remote {
 
 impl Remote {
     pub fn client(&self) -> Result<Client, Failure> {
-        let token = self.token_file.as_ref().map(read_token).transpose()?;
-        Ok(Client::new(&self.url, token, Duration::from_secs(self.timeout.max(1))))
+        self.access.client(&self.url, Duration::from_secs(self.timeout.max(1)))
     }
 }
 
@@ -177,12 +175,6 @@ impl Cluster {
 fn own_url() -> String {
     let address = Config::default().http_address();
     address.map_or_else(String::new, |address| format!("http://{address}"))
-}
-
-fn read_token(file: &PathBuf) -> Result<String, Failure> {
-    let text = std::fs::read_to_string(file);
-    let text = text.map_err(|error| Failure::new(format!("{}: {error}", file.display())))?;
-    Ok(text.trim().to_owned())
 }
 
 fn exit_code(health: Health) -> ExitCode {

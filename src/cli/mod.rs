@@ -4,6 +4,7 @@
 //! `playground` runs several nodes as child processes. The server itself is given to `run`, so
 //! that nothing here knows what a node is made of.
 
+mod access;
 mod change;
 mod client;
 mod cluster;
@@ -17,6 +18,7 @@ pub mod startup;
 mod table;
 #[cfg(test)]
 mod tests;
+mod tls;
 mod top;
 mod verify;
 
@@ -52,6 +54,9 @@ enum Verb {
     /// Check and show settings
     #[command(subcommand)]
     Config(configuration::Configuration),
+    /// Make certificates
+    #[command(subcommand)]
+    Tls(tls::Tls),
     /// Print the version
     Version {
         /// As JSON
@@ -82,6 +87,7 @@ impl Verb {
             Verb::Top(top) => top.run(),
             Verb::Doctor(doctor) => Ok(doctor.run()),
             Verb::Config(configuration) => configuration.run().map(|()| ExitCode::SUCCESS),
+            Verb::Tls(tls) => tls.run().map(|()| ExitCode::SUCCESS),
             Verb::Version { json } => {
                 println!("{}", version(json));
                 Ok(ExitCode::SUCCESS)

@@ -21,10 +21,14 @@ pub struct Started {
     pub took: Duration,
     /// Where Redis clients are served.
     pub resp: Vec<SocketAddr>,
+    /// Where they are served over TLS.
+    pub tls: Vec<SocketAddr>,
     /// Where other nodes are served.
     pub rpc: Vec<SocketAddr>,
     /// Where HTTP is served.
     pub http: Option<SocketAddr>,
+    /// Whether over TLS.
+    pub is_https: bool,
     /// leader, voter, learner, replica.
     pub role: String,
     /// The term.
@@ -50,6 +54,7 @@ struct Line<'a> {
     cluster_name: &'a str,
     took_ms: u128,
     resp: &'a [SocketAddr],
+    tls: &'a [SocketAddr],
     rpc: &'a [SocketAddr],
     http: Option<SocketAddr>,
     role: &'a str,
@@ -83,6 +88,7 @@ impl Started {
             cluster_name: &self.cluster_name,
             took_ms: self.took.as_millis(),
             resp: &self.resp,
+            tls: &self.tls,
             rpc: &self.rpc,
             http: self.http,
             role: &self.role,
@@ -109,8 +115,12 @@ impl Started {
             let url = format!("redis://{resp}");
             text += &format!("  redis     {url:<28} try: redis-cli -p {}\n", resp.port());
         }
+        if let Some(tls) = self.tls.first() {
+            let url = format!("rediss://{tls}");
+            text += &format!("  redis     {url:<28} try: redis-cli --tls -p {}\n", tls.port());
+        }
         if let Some(http) = self.http {
-            let url = format!("http://{http}/");
+            let url = format!("{}://{http}/", if self.is_https { "https" } else { "http" });
             text += &format!(
                 "  http      {url:<28} health /health/ready · metrics /metrics · API /api/openapi.json\n"
             );

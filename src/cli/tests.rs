@@ -203,8 +203,10 @@ fn started() -> Started {
         cluster: "3f9c".repeat(8),
         took: Duration::from_millis(210),
         resp: vec!["127.0.0.1:6379".parse().expect("an address")],
+        tls: Vec::new(),
         rpc: vec!["127.0.0.1:16379".parse().expect("an address")],
         http: "127.0.0.1:21379".parse().ok(),
+        is_https: false,
         role: "leader".into(),
         term: 3,
         voters: 1,
@@ -252,7 +254,7 @@ fn node(fake: Fake, token: &str) -> (tokio::runtime::Runtime, String, Arc<Fake>)
     let url = listener.local_addr().expect("it is bound").to_string();
     let fake = Arc::new(fake);
     let never = futures::future::pending();
-    runtime.spawn(serve_http(listener, fake.clone(), limits(token), never));
+    runtime.spawn(serve_http(listener, None, fake.clone(), limits(token), never));
     (runtime, url, fake)
 }
 

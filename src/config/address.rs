@@ -41,19 +41,45 @@ impl Config {
         (self.server.sentinel_port != 0).then(|| self.bindings(self.server.sentinel_port))
     }
 
+    /// Where Redis clients are served over TLS.
+    pub fn tls_bindings(&self) -> Vec<Binding> {
+        self.bindings(self.tls.port)
+    }
+
     /// Where other nodes are served.
     pub fn rpc_bindings(&self) -> Vec<Binding> {
         self.bindings(self.rpc_port())
     }
 
     fn bindings(&self, port: u16) -> Vec<Binding> {
-        self.server.bind.0.iter().filter_map(|word| binding(word, port)).collect()
+        let words = self.server.bind.0.iter().filter(|_| port != 0);
+        words.filter_map(|word| binding(word, port)).collect()
+    }
+
+    /// Whether others are told the port of TLS: where there is no other, or members ask for it.
+    pub fn advertises_tls(&self) -> bool {
+        self.tls.port != 0 && (self.server.port == 0 || self.tls.replication)
+    }
+
+    /// The port for Redis clients from which the others follow: that of TLS only if there is no other.
+    pub fn client_port(&self) -> u16 {
+        if self.server.port == 0 { self.tls.port } else { self.server.port }
+    }
+
+    /// Whether nodes prove themselves to each other, and speak TLS.
+    pub fn nodes_use_tls(&self) -> bool {
+        self.tls.cluster || !self.raft.secret_file.is_empty()
+    }
+
+    /// Whether anybody is spoken to over TLS.
+    pub fn uses_tls(&self) -> bool {
+        self.nodes_use_tls() || self.tls.port != 0 || self.tls.replication || self.tls.http
     }
 
     /// The port for other nodes.
     pub fn rpc_port(&self) -> u16 {
         match self.raft.port {
-            0 => self.server.port.saturating_add(RPC_ABOVE),
+            0 => self.client_port().saturating_add(RPC_ABOVE),
             port => port,
         }
     }
@@ -62,7 +88,7 @@ impl Config {
     pub fn http_address(&self) -> Option<SocketAddr> {
         match self.admin.listen {
             Listen::Auto => {
-                Some((Ipv4Addr::LOCALHOST, self.server.port.saturating_add(HTTP_ABOVE)).into())
+                Some((Ipv4Addr::LOCALHOST, self.client_port().saturating_add(HTTP_ABOVE)).into())
             }
             Listen::Off => None,
             Listen::At(address) => Some(address),
@@ -71,8 +97,9 @@ impl Config {
 
     /// Under which names others reach this node.
     pub fn advertised(&self) -> Advertised {
-        let own = || join_host_port(&self.own_address().to_string(), self.server.port);
-        let given = host_and_port(&self.node.advertise, self.server.port);
+        let port = if self.advertises_tls() { self.tls.port } else { self.server.port };
+        let own = || join_host_port(&self.own_address().to_string(), port);
+        let given = host_and_port(&self.node.advertise, port);
         let resp = given.map_or_else(own, |(host, port)| join_host_port(&host, port));
         let host = host_and_port(&resp, 0).map_or_else(String::new, |(host, _)| host);
         let rpc = join_host_port(&host, self.rpc_port());
@@ -94,7 +121,7 @@ impl Config {
     /// The first address that is one, or, listening on all, the one this machine would use
     /// towards the cluster (or the rest of the world). Nothing is sent to find out.
     fn own_address(&self) -> IpAddr {
-        let bindings = self.resp_bindings();
+        let bindings = self.rpc_bindings();
         let listens = |ip: &IpAddr| !ip.is_unspecified();
         let mut listened = bindings.iter().map(|binding| binding.address.ip());
         listened

@@ -3,15 +3,26 @@
 use super::address::{HTTP_ABOVE, RPC_ABOVE, binding, host_and_port};
 use super::problem::Problem;
 use super::settings::Config;
-use super::value::Listen;
+use super::value::{ClientCertificates, Listen};
 
 /// Everything about `config` that cannot work, though each value alone could.
 pub fn check(config: &Config) -> Vec<Problem> {
     CHECKS.iter().filter_map(|check| check(config)).collect()
 }
 
-const CHECKS: &[fn(&Config) -> Option<Problem>] =
-    &[binds, ports, sentinel, advertise, join, replica, elections, batches, memory, http_token];
+const CHECKS: &[fn(&Config) -> Option<Problem>] = &[
+    binds,
+    ports,
+    tls_port,
+    sentinel,
+    advertise,
+    join,
+    replica,
+    elections,
+    batches,
+    memory,
+    certificates,
+];
 
 fn problem(wrong: bool, message: impl Into<String>, help: impl Into<String>) -> Option<Problem> {
     wrong.then(|| Problem::new(message, help))
@@ -27,7 +38,10 @@ fn binds(config: &Config) -> Option<Problem> {
 }
 
 fn ports(config: &Config) -> Option<Problem> {
-    let resp = config.server.port;
+    let resp = config.client_port();
+    if resp == 0 {
+        return problem(true, "server.port is 0, and so is tls.port", "clients need one of them");
+    }
     let is_too_high = |above: u16| resp.checked_add(above).is_none();
     let message =
         |above: u16, whom: &str| format!("no port {above} above server.port {resp} for {whom}");
@@ -42,6 +56,16 @@ fn ports(config: &Config) -> Option<Problem> {
     let message = "Redis clients, HTTP and other nodes need a port each";
     let twice = resp == rpc || resp == http || rpc == http;
     problem(twice, message, format!("they are {resp} (server), {http} (admin), {rpc} (raft)"))
+}
+
+fn tls_port(config: &Config) -> Option<Problem> {
+    let port = config.tls.port;
+    let http = config.http_address().map_or(0, |address| address.port());
+    let is_taken = port != 0
+        && [config.server.port, config.server.sentinel_port, config.rpc_port(), http]
+            .contains(&port);
+    let help = "choose another one, or serve TLS alone with server.port = 0";
+    problem(is_taken, format!("tls.port {port} serves something else as well"), help)
 }
 
 fn sentinel(config: &Config) -> Option<Problem> {
@@ -101,9 +125,16 @@ fn memory(config: &Config) -> Option<Problem> {
 /// With less, not even the write buffers find room.
 const MEMORY_BYTES_MIN: u64 = 32 << 20;
 
-fn http_token(config: &Config) -> Option<Problem> {
-    let address = config.http_address()?;
-    let open = !address.ip().is_loopback() && config.admin.token.is_empty();
-    let message = format!("admin.listen {address} is open to other machines without a token");
-    problem(open, message, "set admin.token, or listen on a loopback address")
+fn certificates(config: &Config) -> Option<Problem> {
+    const HELP: &str = "`talus tls init` makes a CA and certificates";
+    let tls = &config.tls;
+    let files = [&tls.cert_file, &tls.key_file].map(|file| !file.is_empty());
+    let shows = tls.port != 0 || tls.cluster || tls.http || files.contains(&true);
+    let asks_clients = tls.port != 0 && tls.auth_clients != ClientCertificates::Ignored;
+    let checks = asks_clients || tls.cluster || tls.replication;
+    let lacks_own = shows && files.contains(&false);
+    problem(lacks_own, "TLS needs both tls.cert_file and tls.key_file", HELP).or_else(|| {
+        let message = "tls.auth_clients, tls.cluster and tls.replication need tls.ca_cert_file";
+        problem(checks && tls.ca_cert_file.is_empty(), message, HELP)
+    })
 }

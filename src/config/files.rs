@@ -9,6 +9,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Sockets of other nodes, files of a snapshot that is made or sent, and what libraries open.
 const SUNDRY: u64 = 128;
+/// Handshakes of TLS with Redis clients at a time, at one address.
+pub const HANDSHAKES_MAX: usize = 128;
 /// A node that admits fewer clients is not worth starting.
 pub const CLIENTS_MIN: u32 = 16;
 
@@ -20,7 +22,8 @@ impl Config {
         let log_bytes = 2 * (raft.snapshot_log_bytes.0 + raft.log_keep_bytes.0);
         let log_files = log_bytes.div_ceil(raft.log_segment_bytes.0);
         let data_files = storage::OPEN_FILES_MAX as u64;
-        log_files + data_files + u64::from(self.admin.connections_max) + SUNDRY
+        let handshakes = (self.tls_bindings().len() * HANDSHAKES_MAX) as u64;
+        log_files + data_files + handshakes + u64::from(self.admin.connections_max) + SUNDRY
     }
 
     /// Raises this process's limit of open files to what is needed, as far as that is allowed;

@@ -27,7 +27,6 @@ pub const CONSTANTS: &[(&str, &str)] = &[
     ("slave-read-only", "yes"),
     ("slave-serve-stale-data", "no"),
     ("stop-writes-on-bgsave-error", "yes"),
-    ("tls-port", "0"),
     ("unixsocket", ""),
 ];
 

@@ -6,8 +6,8 @@
 use super::portion::Portion;
 use super::save_points::SavePoints;
 use super::value::{
-    Bytes, Channels, EvictionPolicy, Level, Listen, LogFormat, Millis, OutputLimits, Routing,
-    Seconds, Value, Words,
+    Bytes, Channels, ClientCertificates, EvictionPolicy, Level, Listen, LogFormat, Millis,
+    OutputLimits, Routing, Seconds, Value, Words,
 };
 use super::{Consistency, EventClasses};
 use std::fmt;
@@ -202,7 +202,8 @@ settings! {
         /// here. A leading `-` means: no matter if this machine does not have the address.
         bind: Words = "127.0.0.1 -::1" .redis("bind").flag("bind", "ADDRESS...");
         /// Port for Redis clients. Other nodes are served 10000 above, HTTP 15000 above, by default.
-        port: u16 = "6379" .redis("port").flag("port", "PORT").within(1, 65535);
+        /// 0 is none: then `tls.port` takes its place.
+        port: u16 = "6379" .redis("port").flag("port", "PORT").within(0, 65535);
         /// What a node that does not lead does with a request for keys. `forward`: it serves it, so
         /// any client may use any node. `redirect`: it answers `-MOVED` as a node of Redis Cluster
         /// does, which only clients of clusters understand. The same on all nodes, please.
@@ -210,7 +211,7 @@ settings! {
         /// The name under which clients of Sentinel ask for the master. The same on all nodes, please.
         sentinel_name: String = "mymaster";
         /// A port that is a Sentinel and serves no data, usually 26379; 0 is none. Sentinel's
-        /// questions are answered at `port` in any case.
+        /// questions are answered at `port` in any case. It speaks TLS if it names ports of TLS.
         sentinel_port: u16 = "0";
         /// Connections the kernel may hold before they are accepted.
         backlog: u32 = "511" .redis("tcp-backlog").within(1, 65535);
@@ -240,7 +241,8 @@ settings! {
         /// Password of the default user at this node, while ACL has given it none for all nodes;
         /// empty is none.
         password: String = "" .redis("requirepass").secret().live();
-        /// Without a password, refuse clients that do not come over a loopback address.
+        /// Without a password, refuse clients that do not come over a loopback address. Refuse nodes
+        /// without TLS unless they are on this machine or on that of a member.
         protected_mode: bool = "true" .redis("protected-mode").live();
         /// File of users in Redis's format, for ACL LOAD and ACL SAVE; empty is none. At the start its
         /// users are taken over only by a cluster that never had any: the log keeps them.
@@ -279,8 +281,8 @@ settings! {
     admin: Admin {
         /// `auto` (loopback, 15000 above the port for Redis clients), `off`, or IP:PORT.
         listen: Listen = "auto" .flag("http", "IP:PORT");
-        /// If set, requests below /v1 carry it as `Authorization: Bearer …`. Needed as soon as
-        /// `listen` is not a loopback address.
+        /// If set, /metrics and requests below /v1 carry it as `Authorization: Bearer …`, or else a user
+        /// and password. Empty: from other machines they need a user, from this one nothing.
         token: String = "" .secret();
         /// A request is given up after this. Changes of membership wait for data to be copied,
         /// and go on by themselves when the request has been given up.
@@ -290,9 +292,15 @@ settings! {
     }
     /// Consensus. The same on all nodes, please.
     raft: Raft {
-        /// Port for other nodes; 0 is 10000 above the port for Redis clients. Not encrypted and
-        /// without a password: keep it inside a network you trust.
+        /// Port for other nodes; 0 is 10000 above the port for Redis clients.
         port: u16 = "0" .flag("raft-port", "PORT");
+        /// File with the cluster's secret: a line of at least 16 random characters, and a second one
+        /// while it is being replaced. With it nodes speak TLS, and let in only who has it too, or a
+        /// certificate under `tls.cluster`. The file is read again when it changes.
+        secret_file: String = "" .flag("secret-file", "FILE");
+        /// While a running cluster gets a secret or `tls.cluster`, node by node: go on talking to
+        /// nodes that have neither, as if this one had neither.
+        allow_plain: bool = "false";
         /// An idle leader is heard from this often. Longer than the slowest fsync of a follower.
         heartbeat_ms: Millis = "100" .within(10, 60_000);
         /// A follower that hears nothing for `election_timeout_max_ms`, plus a random time between
@@ -350,6 +358,28 @@ settings! {
         /// The leader compares all data of all replicas once in this time, a few slots at a time, and
         /// takes one out of service that differs from the majority; 0 is never.
         verify_interval_s: Seconds = "86400" .within(0, 31_536_000).live();
+    }
+    /// Encryption, and certificates; `talus tls init` makes some. Files are in PEM, and are read again
+    /// when they change: connections that are open stay.
+    tls: Tls {
+        /// Port for Redis clients that speak TLS; 0 is none.
+        port: u16 = "0" .redis("tls-port").flag("tls-port", "PORT");
+        /// This node's certificate, followed by those between it and the CA.
+        cert_file: String = "" .redis("tls-cert-file").live();
+        /// Its private key, without a passphrase.
+        key_file: String = "" .redis("tls-key-file").live();
+        /// The CAs whose certificates of clients and nodes are believed.
+        ca_cert_file: String = "" .redis("tls-ca-cert-file").live();
+        /// Whether Redis clients need a certificate: yes, optional or no.
+        auth_clients: ClientCertificates = "yes" .redis("tls-auth-clients").live();
+        /// Nodes speak TLS, and let in whoever has a certificate of the CA that is good for a server,
+        /// under whichever name. So it takes a CA of the cluster's own; with another, use a secret.
+        cluster: bool = "false" .redis("tls-cluster");
+        /// The addresses of `node.join` and REPLICAOF are ports of TLS, and this node names its own
+        /// `tls.port` to members and clients. Needed on all members where `server.port` is 0.
+        replication: bool = "false" .redis("tls-replication");
+        /// HTTP is served over TLS only. Its clients need no certificate.
+        http: bool = "false";
     }
     /// The keyspace on disk and in memory.
     storage: Storage {

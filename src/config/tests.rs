@@ -179,7 +179,9 @@ fn what_must_hold_between_settings() {
             "raft.batch_bytes_max",
         ),
         (&[("storage.memory_bytes", "31mb")], "storage.memory_bytes must be at least 32mb"),
-        (&[("admin.listen", "0.0.0.0:80")], "admin.listen 0.0.0.0:80 is open to other machines"),
+        (&[("server.port", "0")], "server.port is 0, and so is tls.port"),
+        (&[("tls.http", "yes")], "TLS needs both tls.cert_file and tls.key_file"),
+        (&[("tls-replication", "yes")], "tls.auth_clients, tls.cluster and tls.replication need"),
     ];
     for (options, message) in cases {
         let problems = load(None, &[], options).expect_err(message);
@@ -283,10 +285,7 @@ fn config_set_refuses_in_the_words_of_redis() {
             &[("proto-max-bulk-len", "1x")],
             failed("proto-max-bulk-len", "argument must be a memory value"),
         ),
-        (
-            &[("tls-port", "1")],
-            failed("tls-port", "can't set immutable config: it is always '0' here"),
-        ),
+        (&[("hz", "1")], failed("hz", "can't set immutable config: it is always '10' here")),
         (
             &[("slowlog-max-len", "-1")],
             failed("slowlog-max-len", "argument must be between 0 and 100000 inclusive"),

@@ -310,6 +310,15 @@ choices! {
         /// Those that would expire first.
         VolatileTtl = "volatile-ttl";
     }
+    /// Whether clients of TLS need a certificate.
+    ClientCertificates {
+        /// They do.
+        Required = "yes" | "true";
+        /// One that they show must be right.
+        Optional = "optional";
+        /// They are not asked for one.
+        Ignored = "no" | "false";
+    }
     /// How a line of the log looks.
     LogFormat {
         /// Text on a terminal, JSON elsewhere.

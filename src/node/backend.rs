@@ -5,17 +5,19 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::join_all;
 use proto::node::v1::StatusRequest;
 use proto::node::v1::cluster_client::ClusterClient;
 use raft::{Node, NodeId, Status};
+use resp::ReplyError;
 use serde::{Deserialize, Serialize};
 use storage::SLOTS;
 
 use super::orders::{self, Order};
 use super::service::ask_digest;
 use super::{changes, recovery, verify};
-use crate::admin::backend::{Answer, Load, MemberView, Role, State, open_members};
+use crate::admin::backend::{Answer, Load, Login, MemberView, Right, Role, State, open_members};
 use crate::admin::refusal::Code;
 use crate::admin::{
     Action, AdminBackend, ClusterFacts, ClusterView, DigestView, Done, Preflight, Refusal,
@@ -89,6 +91,7 @@ pub(super) async fn report(server: &Arc<Server>, replica: &Arc<Replica>, digest_
         doubles: replica.consensus.doubles(),
         ..Report::default()
     };
+    report.warnings.extend(super::gate::warnings(server, status.node));
     if digest_at > 0 {
         match replica.digest(digest_at, 0..SLOTS).await {
             Ok(digest) => report.digest = digest,
@@ -128,6 +131,16 @@ impl Backend {
     }
 }
 
+fn not_admitted(error: &ReplyError) -> Refusal {
+    let text = error.to_string();
+    match text.split(' ').next() {
+        Some("WRONGPASS") => Refusal::new(Code::Unauthorized, "the user or the password is wrong"),
+        Some("NOPERM" | "BUSY") => Refusal::new(Code::Forbidden, text),
+        _ => Refusal::new(Code::NoLeader, format!("the user's rights are not known: {text}"))
+            .help("without a quorum, use admin.token, or ask on the node's own machine"),
+    }
+}
+
 /// How long a member may take to say how it is.
 pub(super) const REPORT_MAX: Duration = Duration::from_millis(700);
 
@@ -135,6 +148,16 @@ pub(super) const REPORT_MAX: Duration = Duration::from_millis(700);
 const SNAPSHOT_MAX: Duration = Duration::from_secs(50);
 
 impl AdminBackend for Backend {
+    fn admit(&self, login: Login, right: Right) -> Answer<'_, ()> {
+        Box::pin(async move {
+            let request: Vec<Bytes> = right.request().iter().copied().map(Bytes::from).collect();
+            let Login { address, user, password } = &login;
+            let needs_latest = right != Right::Look;
+            let vouched = self.server.vouch(*address, [user, password], &request, needs_latest);
+            vouched.await.map_err(|error| not_admitted(&error))
+        })
+    }
+
     fn ready(&self) -> Result<(), String> {
         let replica = self.server.replica.load();
         stay(&replica).map_err(|barred| barred.message)?;

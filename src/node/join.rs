@@ -4,21 +4,27 @@
 //! adds it as a learner; from then on it is sent the log. Once it has caught up it asks to vote.
 //! Until it is added it starts over whenever the leader changes or an answer is lost.
 
+use std::error::Error;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use proto::node::v1::cluster_client::ClusterClient;
 use proto::node::v1::{JoinRequest, NodeInfo};
-use raft::{ClusterId, Node, NodeId, Peers, Purpose};
-use resp::{Reply, ReplyError};
+use raft::{ClusterId, Node, NodeId, Peers, Purpose, Wire};
+use resp::{Reply, ReplyDecoder, ReplyError};
 use serde::Deserialize;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tonic::{Code, Status};
 
 use crate::admin::Action;
 use crate::commands::feature_level;
+use crate::config::Live;
 use crate::identity::Identity;
 use crate::keyspace::level;
 use crate::server::Server;
+use crate::tls::{self, Tls};
 
 /// What `TALUS MEMBERS` says.
 #[derive(Debug, Deserialize)]
@@ -45,6 +51,8 @@ pub(super) enum JoinError {
     Refused(String),
     /// The node at this address wants a password that this one does not have.
     Password(String),
+    /// One of two nodes does not accept the other's secret or certificate.
+    Stranger(String),
     /// The cluster uses more than this version knows.
     Outdated(String),
     /// Nobody could be asked, or whoever was asked cannot say yes now.
@@ -54,9 +62,10 @@ pub(super) enum JoinError {
 impl std::fmt::Display for JoinError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Refused(reason) | Self::Outdated(reason) | Self::NotNow(reason) => {
-                f.write_str(reason)
-            }
+            Self::Refused(reason)
+            | Self::Stranger(reason)
+            | Self::Outdated(reason)
+            | Self::NotNow(reason) => f.write_str(reason),
             Self::Password(address) => {
                 write!(f, "{address} asks for a password that this node does not have (masterauth)")
             }
@@ -77,11 +86,21 @@ const PROBE_MAX: Duration = Duration::from_secs(1);
 /// Between two rounds of asking.
 const PAUSE: Duration = Duration::from_millis(200);
 
+/// Of the answer to `TALUS MEMBERS`; whoever sends more is no node.
+const ANSWER_BYTES_MAX: u64 = 1 << 20;
+
+/// This node as a Redis client of others.
+#[derive(Clone, Copy)]
+pub(super) struct Caller<'a> {
+    pub tls: &'a Tls,
+    pub live: &'a Live,
+}
+
 /// A node that asks for membership.
 pub(super) struct Joiner<'a> {
     peers: &'a Peers,
     node: Node,
-    login: Option<[String; 2]>,
+    caller: Caller<'a>,
     /// The cluster that gave this node an id, and the id. It is kept while asking, so that an
     /// answer that gets lost leaves no member behind that nobody is.
     given: Option<(ClusterId, NodeId)>,
@@ -90,9 +109,8 @@ pub(super) struct Joiner<'a> {
 }
 
 impl<'a> Joiner<'a> {
-    /// `login` is user and password, for members that ask for one.
-    pub fn new(peers: &'a Peers, node: Node, login: Option<[String; 2]>) -> Self {
-        Self { wants_vote: !node.replica, peers, node, login, given: None }
+    pub fn new(peers: &'a Peers, node: Node, caller: Caller<'a>) -> Self {
+        Self { wants_vote: !node.replica, peers, node, caller, given: None }
     }
 
     /// Asks the clusters behind `addresses` in turn, until one lets it in, one refuses for good,
@@ -122,7 +140,7 @@ impl<'a> Joiner<'a> {
     }
 
     async fn join_behind(&mut self, address: &str) -> Result<Identity, JoinError> {
-        let members = ask_members(address.to_owned(), self.login.clone()).await?;
+        let members = ask_members(address, self.caller).await?;
         let leader = members
             .leader
             .and_then(|id| members.members.iter().find(|m| m.id == id))
@@ -146,7 +164,10 @@ impl<'a> Joiner<'a> {
         let reply = tokio::time::timeout(ANSWER_MAX, client.join(self.request()))
             .await
             .map_err(|_| at_leader("no answer in time"))?
-            .map_err(|status| at_leader(status.message()))?
+            .map_err(|status| match refusal(&status) {
+                Some(why) => JoinError::Stranger(at_leader(&why)),
+                None => JoinError::NotNow(at_leader(status.message())),
+            })?
             .into_inner();
         level::check(reply.level).map_err(|error| JoinError::Outdated(error.to_string()))?;
         match reply.refused.as_str() {
@@ -171,19 +192,27 @@ impl<'a> Joiner<'a> {
     }
 }
 
+/// Why a call has not passed the gate of the other node, or this node's own look at that.
+fn refusal(status: &Status) -> Option<String> {
+    if status.code() == Code::Unauthenticated {
+        return Some(status.message().to_owned());
+    }
+    let causes = std::iter::successors(status.source(), |&cause| cause.source());
+    let mut causes = causes.filter_map(|cause| cause.downcast_ref::<io::Error>());
+    causes.find(|cause| tls::is_refusal(cause)).map(ToString::to_string)
+}
+
 /// Which of `addresses` is of another cluster than `own`, and which, if none is of `own`; as far as they
 /// answer soon. A node must also come back when it is the first to do so, or beside a member that was
 /// wiped and has founded a cluster.
 pub(super) async fn other_cluster(
     addresses: &[String],
     own: ClusterId,
-    login: Option<[String; 2]>,
+    caller: Caller<'_>,
 ) -> Option<(String, String)> {
     let own = own.to_string();
-    let ask = |address: &String| {
-        tokio::time::timeout(PROBE_MAX, ask_members(address.clone(), login.clone()))
-    };
-    let answers = futures::future::join_all(addresses.iter().map(ask)).await;
+    let asked = addresses.iter().map(|it| tokio::time::timeout(PROBE_MAX, ask_members(it, caller)));
+    let answers = futures::future::join_all(asked).await;
     let clusters = answers.into_iter().map(|answer| Some(answer.ok()?.ok()?.cluster));
     let named = addresses.iter().cloned().zip(clusters);
     let named: Vec<_> = named.filter_map(|(address, of)| Some((address, of?))).collect();
@@ -191,38 +220,49 @@ pub(super) async fn other_cluster(
     named.into_iter().next().filter(|_| !is_right)
 }
 
-async fn ask_members(address: String, login: Option<[String; 2]>) -> Result<Members, JoinError> {
-    let name = address.clone();
-    let asked = tokio::task::spawn_blocking(move || request_members(&address, login));
-    let reply = match asked.await {
-        Ok(Ok(reply)) => reply,
-        Ok(Err(error)) => return Err(format!("{name}: {error}").into()),
-        Err(error) => return Err(format!("{name}: {error}").into()),
-    };
-    match reply {
-        Reply::Bulk(json) => serde_json::from_slice(&json)
-            .map_err(|error| format!("{name}: not a node of Talus: {error}").into()),
-        Reply::Error(error) if is_about_password(&error) => Err(JoinError::Password(name)),
-        Reply::Error(error) => Err(format!("{name}: {error}").into()),
-        _ => Err(format!("{name}: not a node of Talus").into()),
+async fn ask_members(address: &str, caller: Caller<'_>) -> Result<Members, JoinError> {
+    let asked = tokio::time::timeout(ANSWER_MAX, request_members(address, caller)).await;
+    match asked.map_err(|_| format!("{address}: no answer in time"))? {
+        Ok(Reply::Bulk(json)) => serde_json::from_slice(&json)
+            .map_err(|error| format!("{address}: not a node of Talus: {error}").into()),
+        Ok(Reply::Error(error)) if is_about_password(&error) => {
+            Err(JoinError::Password(address.to_owned()))
+        }
+        Ok(Reply::Error(error)) => Err(format!("{address}: {error}").into()),
+        Ok(_) => Err(format!("{address}: not a node of Talus").into()),
+        Err(why) if tls::is_refusal(&why) => Err(JoinError::Stranger(format!("{address}: {why}"))),
+        Err(error) => Err(format!("{address}: {error}").into()),
     }
 }
 
 /// A password is told only to those who ask for one.
-fn request_members(address: &str, login: Option<[String; 2]>) -> std::io::Result<Reply> {
+async fn request_members(address: &str, caller: Caller<'_>) -> io::Result<Reply> {
     const MEMBERS: [&str; 2] = ["TALUS", "MEMBERS"];
-    let mut client = resp::client::Client::connect(address)?;
-    client.set_timeout(Some(ANSWER_MAX))?;
-    let reply = client.request(&MEMBERS)?;
-    match (&reply, &login) {
+    let stream = &mut caller.tls.connect_as_client(address).await?;
+    let reply = request(stream, &MEMBERS).await?;
+    match (&reply, &caller.live.peer_login()) {
         (Reply::Error(error), Some([user, password])) if is_about_password(error) => {
-            match client.request(&["AUTH", user, password])? {
+            match request(stream, &["AUTH", user, password]).await? {
                 Reply::Error(refused) => Ok(Reply::Error(refused)),
-                _ => client.request(&MEMBERS),
+                _ => request(stream, &MEMBERS).await,
             }
         }
         _ => Ok(reply),
     }
+}
+
+async fn request(stream: &mut dyn Wire, words: &[&str]) -> io::Result<Reply> {
+    let (mut decoder, mut bytes) = (ReplyDecoder::default(), BytesMut::new());
+    resp::encode_request(words, &mut bytes);
+    stream.write_all(&bytes.split()).await?;
+    stream.flush().await?;
+    let mut answer = stream.take(ANSWER_BYTES_MAX);
+    while answer.read_buf(&mut bytes).await.map_err(tls::explained)? > 0 {
+        if let Some(reply) = decoder.decode(&mut bytes).map_err(io::Error::other)? {
+            return Ok(reply);
+        }
+    }
+    Err(io::Error::other("the server closed; if that is a port of TLS, set tls.replication"))
 }
 
 fn is_about_password(error: &ReplyError) -> bool {
@@ -242,12 +282,13 @@ pub(super) async fn find_members(server: Arc<Server>) {
             return;
         }
         for address in addresses.clone() {
-            match ask_members(address.clone(), server.config.peer_login()).await {
+            match ask_members(&address, Caller { tls: &server.tls, live: &server.config }).await {
                 Ok(Members { own: Some(it), .. }) => consensus.hint_address(it.id, &it.rpc),
                 Err(error @ JoinError::Password(_)) => {
                     tracing::warn!("{error}");
                     addresses.retain(|other| *other != address);
                 }
+                Err(error @ JoinError::Stranger(_)) => tracing::warn!("{error}"),
                 _ => {}
             }
         }

@@ -13,6 +13,7 @@ mod disk;
 mod drain;
 mod events;
 mod evict;
+mod gate;
 mod join;
 mod level;
 mod objection;
@@ -43,6 +44,7 @@ use crate::config::files::CLIENTS_MIN;
 use crate::identity::DataDir;
 use crate::server::{self, Control, FirstUsers, Server};
 use crate::telemetry::{self, Metrics, logging};
+use crate::tls::Tls;
 
 use parts::Parts;
 
@@ -97,20 +99,24 @@ async fn serve(live: Live, original_is_gone: bool) -> Result<(), Failure> {
     let begun = now();
     let config = live.config();
     let first_users = FirstUsers::read(&live).map_err(Failure::new)?;
+    let tls = Tls::open(live.clone()).map_err(Failure::new)?;
     // Ports before files: a taken port must not leave a trace.
     let sockets = Sockets::bind(&config)?;
     let data = DataDir::open(config.node.data_dir.as_ref()).map_err(data_failure)?;
     disk::release_reserve_if_needed(&config, false);
     let telemetry = Arc::new(Metrics::new(crate::commands::names()));
     let (control, requests) = Control::channel();
-    let parts = Parts::start(live.clone(), Arc::clone(&telemetry), data, sockets.rpc)?;
+    let parts =
+        Parts::start(live.clone(), Arc::clone(&tls), Arc::clone(&telemetry), data, sockets.rpc)?;
     let replica = parts.open_life(original_is_gone).await?;
     let (threads, observers) = (parts.threads.clone(), Arc::clone(&parts.observers));
-    let server = Server::new(live.clone(), telemetry, replica, observers, threads, control.clone());
+    let server =
+        Server::new(live.clone(), tls, telemetry, replica, observers, threads, control.clone());
     let server = Arc::new(server);
     server.telemetry.add_source(samples::source(&server));
     disk::start(&server);
     parts.serve_nodes(&server);
+    tokio::spawn(Arc::clone(&server.tls).watch());
     tokio::spawn(server::publish_events(Arc::clone(&server)));
     tokio::spawn(server::watch_waiters(Arc::clone(&server)));
     tokio::spawn(server::watch_users(Arc::clone(&server)));
@@ -135,7 +141,7 @@ async fn serve(live: Live, original_is_gone: bool) -> Result<(), Failure> {
     // Before the first client can see that the node is there.
     let signals = control::Signals::listen()
         .map_err(|error| Failure::new(format!("cannot listen to signals: {error}")))?;
-    tokio::spawn(serve_clients(Arc::clone(&server), first_users, sockets.resp));
+    tokio::spawn(serve_clients(Arc::clone(&server), first_users, sockets.resp, sockets.tls));
     let (stop, stopped) = watch::channel(false);
     let http = tokio::spawn(serve_http(Arc::clone(&server), sockets.http, stopped));
     status::announce(&server, begun.elapsed(), &sockets.addresses).await;
@@ -150,10 +156,18 @@ async fn serve(live: Live, original_is_gone: bool) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn serve_clients(server: Arc<Server>, first_users: FirstUsers, listeners: Vec<TcpListener>) {
+async fn serve_clients(
+    server: Arc<Server>,
+    first_users: FirstUsers,
+    plain: Vec<TcpListener>,
+    tls: Vec<TcpListener>,
+) {
     first_users.install(&server).await;
-    for listener in listeners {
+    for listener in plain {
         tokio::spawn(server::serve(Arc::clone(&server), listener));
+    }
+    for listener in tls {
+        tokio::spawn(server::serve_tls(Arc::clone(&server), listener));
     }
 }
 
@@ -164,11 +178,12 @@ async fn serve_http(
 ) {
     let Some(listener) = listener else { return };
     let limits = crate::admin::Limits::of(&server.config.config());
+    let tls = server.config.now().tls.http.then(|| Arc::clone(&server.tls));
     let backend = Arc::new(backend::Backend::new(server));
     let stop = async move {
         let _ = stopped.wait_for(|stop| *stop).await;
     };
-    if let Err(error) = crate::admin::serve(listener, backend, limits, stop).await {
+    if let Err(error) = crate::admin::serve(listener, tls, backend, limits, stop).await {
         tracing::error!(%error, "HTTP is no longer served");
     }
 }
@@ -176,6 +191,7 @@ async fn serve_http(
 /// The ports of a node, bound before anything else happens.
 struct Sockets {
     resp: Vec<TcpListener>,
+    tls: Vec<TcpListener>,
     rpc: Vec<TcpListener>,
     http: Option<TcpListener>,
     addresses: Addresses,
@@ -185,6 +201,7 @@ struct Sockets {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Addresses {
     resp: Vec<SocketAddr>,
+    tls: Vec<SocketAddr>,
     rpc: Vec<SocketAddr>,
     http: Option<SocketAddr>,
 }
@@ -192,6 +209,7 @@ pub(crate) struct Addresses {
 impl Sockets {
     fn bind(config: &crate::config::Config) -> Result<Self, Failure> {
         let mut resp = bind_all(&config.resp_bindings(), config.server.backlog)?;
+        let mut tls = bind_all(&config.tls_bindings(), config.server.backlog)?;
         let rpc = bind_all(&config.rpc_bindings(), config.server.backlog)?;
         let http = match config.http_address() {
             Some(address) => Some(bind_one(address, 128)?),
@@ -199,13 +217,16 @@ impl Sockets {
         };
         let addresses = Addresses {
             resp: addresses_of(&resp),
+            tls: addresses_of(&tls),
             rpc: addresses_of(&rpc),
             http: http.as_ref().and_then(|l| l.local_addr().ok()),
         };
         if let Some(bindings) = config.sentinel_bindings() {
-            resp.extend(bind_all(&bindings, config.server.backlog)?);
+            // It speaks what the port speaks of which it tells.
+            let alike = if config.advertises_tls() { &mut tls } else { &mut resp };
+            alike.extend(bind_all(&bindings, config.server.backlog)?);
         }
-        Ok(Self { resp, rpc, http, addresses })
+        Ok(Self { resp, tls, rpc, http, addresses })
     }
 }
 
@@ -225,7 +246,7 @@ fn bind_all(
             Err(failure) => return Err(failure),
         }
     }
-    if listeners.is_empty() {
+    if listeners.is_empty() && !bindings.is_empty() {
         return Err(Failure::new("none of the addresses in server.bind can be listened on"));
     }
     Ok(listeners)
@@ -250,8 +271,10 @@ impl Started {
             cluster: replica.identity.cluster().to_string(),
             took,
             resp: addresses.resp.clone(),
+            tls: addresses.tls.clone(),
             rpc: addresses.rpc.clone(),
             http: addresses.http,
+            is_https: config.tls.http,
             role: status::role_word(&status).into(),
             term: status.term,
             voters: status.voters.len(),

@@ -10,18 +10,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft::log::{Wal, WalOptions};
 use raft::{
-    ClusterId, Consensus, ConsensusService, Node, OnStage, PeerOptions, Peers, Setup, ShardId,
-    Speakers, Stage, Status,
+    ClusterId, Consensus, ConsensusService, Node, OnStage, Peers, Setup, ShardId, Speakers, Stage,
+    Status,
 };
 use resp::ReplyError;
 use storage::{Shared, Store};
 use tokio::net::TcpListener;
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::watch;
-use tonic::transport::server::TcpIncoming;
 
 use super::data_failure;
-use super::join::{self, JoinError, Joiner};
+use super::join::{self, Caller, JoinError, Joiner};
 use crate::cli::Failure;
 use crate::clock::{LogClock, wall_clock_ms};
 use crate::config::{Config, Live};
@@ -32,6 +31,7 @@ use crate::server::{Observers, Pause, Replica, Server};
 use crate::telemetry::Metrics;
 use crate::telemetry::spikes::Event;
 use crate::threads::Threads;
+use crate::tls::Tls;
 
 /// The one shard there is.
 const SHARD: ShardId = ShardId(0);
@@ -39,6 +39,7 @@ const SHARD: ShardId = ShardId(0);
 /// The parts of a node that outlive a change of cluster.
 pub(super) struct Parts {
     live: Live,
+    tls: Arc<Tls>,
     telemetry: Arc<Metrics>,
     data: DataDir,
     shared: Shared,
@@ -76,13 +77,14 @@ impl Parts {
 
     pub fn start(
         live: Live,
+        tls: Arc<Tls>,
         telemetry: Arc<Metrics>,
         data: DataDir,
         listeners: Vec<TcpListener>,
     ) -> Result<Self, Failure> {
         let runtime = raft::runtime(1)
             .map_err(|error| Failure::new(format!("cannot start threads: {error}")))?;
-        let peers = Peers::new(runtime.handle().clone(), PeerOptions::default());
+        let peers = tls.peers(runtime.handle().clone());
         let threads = Threads::new(Handle::current(), runtime.handle().clone());
         let shared = Shared::new(live.data_bytes() as usize)
             .with_usage_of(live.config().storage.usage_keys as usize, wall_clock_ms());
@@ -90,6 +92,7 @@ impl Parts {
             pause: Arc::default(),
             observers: Arc::new(Observers::new(live.clone(), Arc::clone(&telemetry))),
             live,
+            tls,
             telemetry,
             data,
             shared,
@@ -129,9 +132,7 @@ impl Parts {
         let mut others = self.live.config().node.join.0.clone();
         // Where nobody answers yet.
         others.retain(|address| *address != resp);
-        let Some((address, other)) =
-            join::other_cluster(&others, own, self.live.peer_login()).await
-        else {
+        let Some((address, other)) = join::other_cluster(&others, own, self.caller()).await else {
             return Ok(life);
         };
         let path = self.data.path().display();
@@ -150,16 +151,24 @@ impl Parts {
     }
 
     async fn join_any(&self, addresses: &[String], replica: bool) -> Result<Identity, Failure> {
-        let joiner = Joiner::new(&self.peers, self.own_node(replica), self.live.peer_login());
+        let joiner = Joiner::new(&self.peers, self.own_node(replica), self.caller());
         joiner.join(addresses, JOIN_MAX).await.map_err(|error| {
             let help = match error {
                 JoinError::Refused(_) => "a member that is gone: talus cluster remove ID",
                 JoinError::Password(_) => "set node.peer_password, or server.password on all nodes",
+                JoinError::Stranger(_) => {
+                    "all nodes need the same raft.secret_file, or tls.cluster and valid \
+                     certificates of one CA"
+                }
                 JoinError::Outdated(_) => "install the version that the members run",
                 JoinError::NotNow(_) => "name a reachable member: --join HOST:PORT",
             };
             Failure::new(format!("cannot join: {error}")).help(help)
         })
+    }
+
+    fn caller(&self) -> Caller<'_> {
+        Caller { tls: &self.tls, live: &self.live }
     }
 
     fn own_node(&self, replica: bool) -> Node {
@@ -210,7 +219,8 @@ impl Parts {
         self.observers.set_origin(context.node, context.incarnation);
         let (members, telemetry) = (consensus.watch(), Arc::clone(&self.telemetry));
         let bytes_max = config.limits.messages_bytes_max.as_usize();
-        let broadcast = Broadcast::start(context.clone(), members, telemetry, bytes_max);
+        let broadcast =
+            Broadcast::start(context.clone(), &self.peers, members, telemetry, bytes_max);
         let router = self.router(context, &config, &consensus);
         let (peers, pause) = (self.peers.clone(), Arc::clone(&self.pause));
         Ok(Replica::new(life, consensus, current, router, broadcast, peers, wal).paused_by(pause))
@@ -274,10 +284,10 @@ impl Parts {
             let router =
                 raft::server().add_service(self.service.server(limit)).add_service(cluster.clone());
             let Ok(listener) = listener.into_std() else { continue };
+            let server = Arc::clone(server);
             self.peers.handle().spawn(async move {
                 let Ok(listener) = TcpListener::from_std(listener) else { return };
-                // The server's own setting covers only sockets it accepts itself.
-                let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
+                let incoming = super::gate::admitted(server, listener);
                 if let Err(error) = router.serve_with_incoming(incoming).await {
                     crate::fault::fatal(&error);
                 }
@@ -317,7 +327,7 @@ impl Parts {
         let closed = tokio::time::timeout(FOLLOW_MAX, old.router.close()).await;
         closed.map_err(|_| refused("writes are still under way; try again"))?;
         refuse_to_follow(old)?;
-        let joiner = Joiner::new(&self.peers, self.own_node(true), self.live.peer_login());
+        let joiner = Joiner::new(&self.peers, self.own_node(true), self.caller());
         let joined = joiner.join(std::slice::from_ref(&address), FOLLOW_MAX).await;
         joined.map_err(|reason| refused(&format!("cannot follow {address}: {reason}")))
     }

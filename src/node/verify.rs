@@ -57,7 +57,7 @@ pub(super) async fn regularly(server: Arc<Server>) {
         sleep(TICK).await;
         let interval = server.config.config().raft.verify_interval_s.duration();
         let ranges = interval.as_secs().min(RANGES_MAX) as u16;
-        if ranges == 0 || last_time.elapsed() < interval / ranges.into() {
+        if ranges == 0 || last_time.elapsed() < interval / u32::from(ranges) {
             continue;
         }
         let slots = first..SLOTS.min(first + SLOTS.div_ceil(ranges));

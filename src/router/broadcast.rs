@@ -25,7 +25,7 @@ use futures::stream::{Stream, unfold};
 use parking_lot::Mutex;
 use proto::node::v1::cluster_client::ClusterClient;
 use proto::node::v1::{Publication, PublishRequest, Route, Subscribed, SubscriptionsRequest};
-use raft::{Node, NodeId, PeerOptions, Peers, Status as Membership};
+use raft::{Node, NodeId, Peers, Status as Membership};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tonic::Status;
@@ -77,6 +77,7 @@ impl Broadcast {
     /// Leads to all members, whoever they are from time to time.
     pub fn start(
         context: RouterContext,
+        peers: &Peers,
         members: watch::Receiver<Membership>,
         telemetry: Arc<Metrics>,
         bytes_max: usize,
@@ -84,7 +85,7 @@ impl Broadcast {
         let clients = context.threads.at(Place::Clients).clone();
         let inner = Arc::new(Inner {
             context,
-            peers: Peers::new(clients.clone(), PeerOptions::default()),
+            peers: peers.apart(clients.clone()),
             telemetry,
             bytes_max,
             links: Mutex::default(),

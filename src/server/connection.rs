@@ -8,12 +8,12 @@ use std::task::Poll;
 use bytes::Bytes;
 use proto::log::v1::Item;
 use resp::{Decoder, Protocol, ProtocolError, Reply, Request};
-use tokio::net::TcpStream;
 use tokio::task::coop;
 
 use super::blocking::keys_of;
 use super::limits::{FREE_BYTES, RUN_BYTES_MAX, RUN_COMMANDS_MAX, WRITE_BYTES};
 use super::pace::Pace;
+use super::socket::Socket;
 use super::wire::Wire;
 use super::{Client, Server, admin, monitor, no_room, now, reads};
 use crate::commands::{self, AdminVerb, Command};
@@ -113,7 +113,7 @@ impl Run {
 
 impl Connection {
     /// A connection that was just accepted.
-    pub fn new(server: Arc<Server>, stream: TcpStream, client: Arc<Client>) -> Self {
+    pub fn new(server: Arc<Server>, socket: Socket, client: Arc<Client>) -> Self {
         let has_latest_users = server.replica.load().consensus.reads_are_local();
         let session = Session::new(Arc::clone(&client), &*server);
         if has_latest_users && !server.lacks_users() {
@@ -121,7 +121,7 @@ impl Connection {
         }
         let mut decoder = Decoder::new(server.config.resp_limits());
         decoder.set_authenticated(session.is_authenticated());
-        let wire = Wire::new(Arc::clone(&server), Arc::clone(&client), stream);
+        let wire = Wire::new(Arc::clone(&server), Arc::clone(&client), socket);
         Self {
             _listed: Listed { server: Arc::clone(&server), client: Arc::clone(&client) },
             server,
@@ -147,6 +147,7 @@ impl Connection {
         }
         self.server.pubsub.leave(&self.client).await;
         self.client.mailbox.close().await;
+        self.wire.close();
     }
 
     /// The place to go on at, if it is another one; what was read is to be carried out there.

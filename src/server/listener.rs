@@ -7,11 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use socket2::{SockRef, TcpKeepalive};
-use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 
 use super::Server;
 use super::connection::Connection;
+use super::socket::Socket;
+use crate::config::files::HANDSHAKES_MAX;
 
 /// Binds one address for clients.
 ///
@@ -37,7 +38,7 @@ pub fn bind(address: SocketAddr, backlog: u32) -> io::Result<std::net::TcpListen
 pub async fn serve(server: Arc<Server>, listener: TcpListener) {
     loop {
         match listener.accept().await {
-            Ok((stream, address)) => welcome(&server, stream, address),
+            Ok((stream, address)) => welcome(&server, stream.into(), address),
             Err(error) => {
                 // Out of descriptors, mostly: closing connections will help, a busy loop will not.
                 tracing::warn!(%error, "cannot accept a connection");
@@ -47,20 +48,31 @@ pub async fn serve(server: Arc<Server>, listener: TcpListener) {
     }
 }
 
-fn welcome(server: &Arc<Server>, stream: TcpStream, address: SocketAddr) {
+/// The same for clients that speak TLS.
+pub async fn serve_tls(server: Arc<Server>, listener: TcpListener) {
+    let tls = Arc::clone(&server.tls);
+    let handshake = move |stream| Arc::clone(&tls).accept_client(stream);
+    let mut clients = crate::tls::accept(listener, HANDSHAKES_MAX, "a client", handshake);
+    while let Some(client) = clients.recv().await {
+        welcome(&server, client.stream.into(), client.address);
+    }
+}
+
+fn welcome(server: &Arc<Server>, socket: Socket, address: SocketAddr) {
     server.telemetry.counters.connections_received.increment();
     if let Some(reason) = refusal(server, address) {
         server.telemetry.counters.connections_rejected.increment();
-        tokio::spawn(refuse(stream, reason));
+        tokio::spawn(refuse(socket, reason));
         return;
     }
-    if let Err(error) = configure(server, &stream) {
+    let stream = socket.tcp();
+    if let Err(error) = configure(server, stream) {
         tracing::debug!(%error, %address, "cannot configure a connection");
         return;
     }
     let Ok(local_address) = stream.local_addr() else { return };
     let client = server.clients.add(address, local_address, stream.as_raw_fd());
-    tokio::spawn(Connection::new(Arc::clone(server), stream, client).run());
+    tokio::spawn(Connection::new(Arc::clone(server), socket, client).run());
 }
 
 const PROTECTED: &str = "-DENIED Talus is running in protected mode because protected mode is \
@@ -76,9 +88,10 @@ fn refusal(server: &Server, address: SocketAddr) -> Option<&'static str> {
     (!address.ip().to_canonical().is_loopback() && server.is_protected()).then_some(PROTECTED)
 }
 
-async fn refuse(mut stream: TcpStream, reason: &'static str) {
-    // The client may be gone already.
-    let _ = stream.write_all(reason.as_bytes()).await;
+async fn refuse(mut socket: Socket, reason: &'static str) {
+    // The client may be gone already. If not, a new socket takes so little at once.
+    let _ = socket.pass(None, reason.as_bytes()).await;
+    socket.close();
 }
 
 fn configure(server: &Server, stream: &TcpStream) -> io::Result<()> {

@@ -38,6 +38,7 @@ mod replica;
 mod restrictions;
 mod script_reads;
 mod shortage;
+mod socket;
 mod subscriber;
 mod sweep;
 mod tracking;
@@ -62,6 +63,7 @@ use crate::config::{Consistency, Live};
 use crate::session::{Door, Gatekeeper};
 use crate::telemetry::Metrics;
 use crate::threads::Threads;
+use crate::tls::Tls;
 
 pub use access::watch_users;
 pub use admin::{
@@ -72,7 +74,7 @@ pub use barred::Barred;
 pub use budget::Budget;
 pub use control::{Control, Request};
 pub use events::publish_events;
-pub use listener::{bind, serve};
+pub use listener::{bind, serve, serve_tls};
 pub use long::LongWork;
 pub use monitor::{MonitorStream, follow_members_for_monitors, serve_monitor};
 pub use observers::Observers;
@@ -89,6 +91,8 @@ pub use waiters::watch_waiters;
 pub struct Server {
     /// Settings, some of which change at run time.
     pub config: Live,
+    /// Certificates and secrets.
+    pub tls: Arc<Tls>,
     /// The connections.
     pub clients: Clients,
     /// What they hold together.
@@ -139,6 +143,7 @@ impl Server {
     /// A server over a replica, without connections.
     pub fn new(
         config: Live,
+        tls: Arc<Tls>,
         telemetry: Arc<Metrics>,
         replica: Replica,
         observers: Arc<Observers>,
@@ -156,6 +161,7 @@ impl Server {
             scripts: RunningScripts::default(),
             budget,
             config,
+            tls,
             clients: Clients::default(),
             telemetry,
             pause: Arc::clone(&replica.pause),

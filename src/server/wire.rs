@@ -17,12 +17,11 @@ use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 use resp::{PIECE_BYTES, Protocol, Reply};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 
 use super::budget::Share;
 use super::limits::{KEEP_BYTES, READ_BYTES_MAX, READ_BYTES_MIN, WRITE_BYTES};
+use super::socket::{Passed, Socket};
 use super::{Client, Server, now};
 
 /// How long a client may leave its replies unread, and a large request unfinished.
@@ -42,7 +41,7 @@ pub struct Begun {
 pub struct Wire {
     server: Arc<Server>,
     client: Arc<Client>,
-    stream: TcpStream,
+    socket: Socket,
     /// Read and not understood yet.
     pub input: BytesMut,
     /// To be written.
@@ -74,12 +73,12 @@ enum Step {
 
 impl Wire {
     /// A connection on which nothing has been said.
-    pub fn new(server: Arc<Server>, client: Arc<Client>, stream: TcpStream) -> Self {
+    pub fn new(server: Arc<Server>, client: Arc<Client>, socket: Socket) -> Self {
         let share = server.budget.share();
         Self {
             server,
             client,
-            stream,
+            socket,
             input: BytesMut::new(),
             output: BytesMut::new(),
             kept: 0,
@@ -98,8 +97,12 @@ impl Wire {
     /// # Errors
     /// When there are no descriptors left to wait with.
     pub fn moved(self) -> io::Result<Self> {
-        let stream = TcpStream::from_std(self.stream.into_std()?)?;
-        Ok(Self { stream, ..self })
+        Ok(Self { socket: self.socket.moved()?, ..self })
+    }
+
+    /// Nothing more is written.
+    pub fn close(&mut self) {
+        self.socket.close();
     }
 
     /// Who is at the other end.
@@ -242,13 +245,15 @@ impl Wire {
     /// Whatever the connection is ready for first.
     async fn step(&mut self, reads: bool, takes_pushes: bool) -> io::Result<Step> {
         let deadline = self.deadline();
-        let writes = !self.output.is_empty();
         let has_room = self.output.len() < WRITE_BYTES;
-        let (mut reader, mut writer) = self.stream.split();
         Ok(tokio::select! {
             biased;
-            read = reader.read_buf(&mut self.input), if reads => Step::Read(read?),
-            wrote = writer.write(&self.output), if writes => Step::Wrote(wrote?),
+            passed = self.socket.pass(reads.then_some(&mut self.input), &self.output) => {
+                match passed? {
+                    Passed::In(bytes) => Step::Read(bytes),
+                    Passed::Out(bytes) => Step::Wrote(bytes),
+                }
+            }
             () = self.client.killed_or_pushed(takes_pushes && has_room) => {
                 if self.client.is_killed() { Step::Killed } else { Step::Pushed }
             }
@@ -307,7 +312,7 @@ impl Wire {
     /// Writes what the client takes at once. Whether that is all.
     fn write_now(&mut self) -> io::Result<bool> {
         if !self.output.is_empty() {
-            match self.stream.try_write(&self.output) {
+            match self.socket.try_write(&self.output) {
                 Ok(bytes) => self.wrote(bytes),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 Err(error) => return Err(error),

@@ -21,7 +21,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use proto::node::v1 as wire;
 use tokio::time::{Instant, sleep, timeout};
-use tonic::Status;
+use tonic::{Code, Status};
 
 use crate::consensus::{Consensus, Inner};
 use crate::greeting::greet;
@@ -102,7 +102,8 @@ pub(crate) async fn probe(
     let mut client = client.map_err(|bad| Status::unavailable(bad.to_string()))?;
     let (route, rpc) = (Some(sender.route_between(id, (0, 0))), probes.addresses.own.rpc.clone());
     let asked = Instant::now();
-    let reply = client.probe(wire::ProbeRequest { route, rpc }).await?.into_inner();
+    let reply = client.probe(wire::ProbeRequest { route, rpc }).await;
+    let reply = reply.inspect_err(|status| tell_refusal(address, status))?.into_inner();
     let (answered, room) = (Instant::now(), Room::from_wire(reply.room));
     if reply.start != speakers.last(id) {
         greet(sender, client, id).await?;
@@ -114,6 +115,13 @@ pub(crate) async fn probe(
     probes.note(id, Sample { asked, answered, clock_ms: reply.clock_ms, room, priority });
     probes.addresses.learn(sender.node, id, address, &reply);
     Ok(reply)
+}
+
+/// A member that is away is told of elsewhere. One that is there, and does not want this node, only here.
+fn tell_refusal(address: &str, status: &Status) {
+    if matches!(status.code(), Code::Unauthenticated | Code::FailedPrecondition) {
+        tracing::warn!("the node at {address} answers: {}", status.message());
+    }
 }
 
 /// Probes the members until the shard ends. Nobody waits for one that is slow. Connections to an address at which
@@ -167,7 +175,8 @@ impl<S: StateMachine> Consensus<S> {
         rpc: &str,
     ) -> Result<wire::ProbeReply, String> {
         let Sender { probes, speakers, .. } = self.sender();
-        self.sender().expects(route)?;
+        let tell = |why: &String| tracing::warn!("the node at {rpc} means another one: {why}");
+        self.sender().expects(route).inspect_err(tell)?;
         speakers.may_speak()?;
         probes.addresses.hint(route.source, rpc);
         let recent =

@@ -3,9 +3,10 @@
 use super::Finding;
 use crate::admin::backend::{ClusterView, Health, MemberView, State};
 use crate::cli::client::Client;
-use crate::cli::table;
+use crate::cli::{Failure, access, table};
 use crate::config::Config;
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::time::Duration;
 use ureq::http::Method;
 
@@ -14,12 +15,25 @@ pub fn examine(config: &Config) -> Vec<Finding> {
         let mend = Some("talus serve --http auto".into());
         return vec![Finding::warning("cluster", "the node runs, without HTTP to ask it by", mend)];
     };
-    let token = Some(config.admin.token.clone()).filter(|token| !token.is_empty());
-    let client = Client::new(&[address.to_string()], token, Duration::from_secs(10));
-    match client.ask(Method::GET, "/v1/cluster", None) {
+    match client(config, address).and_then(|it| it.ask(Method::GET, "/v1/cluster", None)) {
         Ok(view) => judge(&view),
         Err(failure) => Finding::of("cluster", failure),
     }
+}
+
+fn client(config: &Config, address: SocketAddr) -> Result<Client, Failure> {
+    let url = match config.tls.http {
+        false => address.to_string(),
+        // No certificate names all addresses.
+        true if address.ip().is_unspecified() => format!("https://localhost:{}", address.port()),
+        true => format!("https://{address}"),
+    };
+    let token = Some(config.admin.token.clone()).filter(|token| !token.is_empty());
+    let mut client = Client::new(&[url], token, Duration::from_secs(10));
+    if config.tls.http && !config.tls.ca_cert_file.is_empty() {
+        access::trust(&mut client, config.tls.ca_cert_file.as_ref())?;
+    }
+    Ok(client)
 }
 
 fn judge(view: &ClusterView) -> Vec<Finding> {

@@ -5,6 +5,7 @@ use crate::cli::failure::data_failure;
 use crate::config::Config;
 use crate::identity::{DataDir, DataError, Identity};
 use crate::server::Barred;
+use crate::tls::Tls;
 use resp::Reply;
 use resp::client::Client;
 use std::io;
@@ -20,7 +21,9 @@ pub fn examine(config: &Config) -> Vec<Finding> {
         Err(error) => return Finding::of("data", data_failure(error)),
     };
     let mut findings = vec![data(identity.as_ref()), ports(config)];
-    findings.extend(config.node.join.0.iter().map(|address| member(address, identity.as_ref())));
+    let mend = "`talus tls init` makes certificates, `openssl rand -hex 32` a secret";
+    findings.extend(Tls::check(config).err().map(|why| Finding::failure("tls", why, mend)));
+    findings.extend(config.node.join.0.iter().map(|at| member(config, at, identity.as_ref())));
     findings
 }
 
@@ -44,7 +47,7 @@ fn data(identity: Option<&Identity>) -> Finding {
 }
 
 fn ports(config: &Config) -> Finding {
-    let bindings = [config.resp_bindings(), config.rpc_bindings()].concat();
+    let bindings = [config.resp_bindings(), config.tls_bindings(), config.rpc_bindings()].concat();
     let needed = bindings.iter().filter(|it| !it.optional).map(|binding| binding.address);
     for address in needed.chain(config.http_address()) {
         if let Err(error) = TcpListener::bind(address) {
@@ -58,8 +61,8 @@ fn ports(config: &Config) -> Finding {
     Finding::ok("ports", "are free")
 }
 
-fn member(address: &str, own: Option<&Identity>) -> Finding {
-    match (cluster_at(address), own.map(|own| own.cluster().to_string())) {
+fn member(config: &Config, address: &str, own: Option<&Identity>) -> Finding {
+    match (cluster_at(config, address), own.map(|own| own.cluster().to_string())) {
         (Err(error), _) => {
             let mend = format!(
                 "start it, with a --bind that others reach; to try: redis-cli -u redis://{address} PING"
@@ -74,9 +77,12 @@ fn member(address: &str, own: Option<&Identity>) -> Finding {
     }
 }
 
-/// None if whoever answers does not tell, as for want of a password.
-fn cluster_at(address: &str) -> io::Result<Option<String>> {
+/// None if whoever answers does not tell, as for want of a password, or is not asked for want of TLS.
+fn cluster_at(config: &Config, address: &str) -> io::Result<Option<String>> {
     let mut client = Client::connect(address)?;
+    if config.tls.replication {
+        return Ok(None);
+    }
     client.set_timeout(Some(Duration::from_secs(3)))?;
     let Reply::Bulk(json) = client.request(&["TALUS", "MEMBERS"])? else { return Ok(None) };
     let members: serde_json::Value = serde_json::from_slice(&json)?;

@@ -113,7 +113,7 @@ impl Nodes {
         let log = File::options().create(true).append(true).open(self.layout.log(number))?;
         let mut command = Command::new(std::env::current_exe()?);
         // What the machine's own node is told would have these join its cluster.
-        let of_nodes = SETTINGS.iter().filter(|row| ["node", "raft"].contains(&row.section));
+        let of_nodes = SETTINGS.iter().filter(|row| ["node", "raft", "tls"].contains(&row.section));
         of_nodes.map(Setting::variable).for_each(|name| _ = command.env_remove(name));
         command
             .env_remove("TALUS_CONFIG")

@@ -35,7 +35,7 @@ impl Parts {
         if old.marks.diverged.is_none() {
             return Err(refused("its data has not been found to differ"));
         }
-        let joiner = Joiner::new(&self.peers, self.own_node(old.replica), self.live.peer_login());
+        let joiner = Joiner::new(&self.peers, self.own_node(old.replica), self.caller());
         let joined = joiner.join(&[address], JOIN_MAX).await;
         let mut identity = joined.map_err(|why| refused(&format!("it cannot join: {why}")))?;
         (identity.joining, identity.marks.given_up) = (votes, old.marks.given_up);

@@ -9,6 +9,7 @@
 
 mod denials;
 mod freshness;
+mod http;
 mod login;
 mod recheck;
 mod throttle;

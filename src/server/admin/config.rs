@@ -7,10 +7,11 @@ use storage::Limit;
 
 use super::place::Place;
 use crate::commands;
-use crate::config::matching;
 use crate::config::redis::setting;
 use crate::config::value::{Bytes as Size, Value};
+use crate::config::{Config, matching};
 use crate::server::{Server, restrictions};
+use crate::tls::Tls;
 
 /// CONFIG GET.
 pub fn get(server: &Server, patterns: &[Bytes]) -> Reply {
@@ -86,7 +87,11 @@ async fn set_here(server: &Server, pairs: &[(Bytes, Bytes)]) -> Result<(), Reply
     let pairs: Vec<(String, String)> =
         pairs.iter().map(|(name, value)| readable(name, value)).collect::<Result<_, _>>()?;
     pairs.iter().try_for_each(|(name, value)| check_password(server, name, value))?;
+    let is_about_tls = check_tls(server, &pairs)?;
     server.config.set(&pairs).map_err(|error| ReplyError::Raw(error.to_string()))?;
+    if is_about_tls {
+        server.tls.reload();
+    }
     server.replica.load().consensus.keep_log_bytes(server.config.now().raft.log_keep_bytes.0);
     restrictions::update(server);
     server.slowlog.follow(&server.config);
@@ -106,6 +111,21 @@ fn check_password(server: &Server, name: &str, value: &str) -> Result<(), ReplyE
     }
     let reason = "the default user has its passwords for all nodes: use ACL SETUSER".into();
     Err(ReplyError::ConfigRefused { name: name.into(), reason })
+}
+
+/// Refuses files of TLS that are of no use. Returns whether any of its settings is named.
+fn check_tls(server: &Server, pairs: &[(String, String)]) -> Result<bool, ReplyError> {
+    let (mut config, mut named) = (Config::clone(&server.config.now()), None);
+    for (name, value) in pairs {
+        // What the setting itself does not take is refused with all others.
+        let row = setting(name).filter(|row| row.section == "tls" && row.is_live);
+        if row.is_some_and(|row| row.assign(&mut config, value).is_ok()) {
+            named.get_or_insert(name);
+        }
+    }
+    let Some(name) = named else { return Ok(false) };
+    let refused = |reason| ReplyError::ConfigRefused { name: name.clone(), reason };
+    Tls::check(&config).map(|()| true).map_err(refused)
 }
 
 /// Settings are text; anything else is refused rather than bent into text.

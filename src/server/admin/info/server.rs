@@ -27,7 +27,7 @@ pub(super) fn fields(facts: &Facts<'_>) -> Vec<Field> {
         field("process_id", std::process::id()),
         field("process_supervised", "no"),
         field("run_id", &server.run_id),
-        field("tcp_port", config.server.port),
+        field("tcp_port", config.client_port()),
         field("server_time_usec", time::unix_micros()),
         field("uptime_in_seconds", uptime_s),
         field("uptime_in_days", uptime_s / SECONDS_PER_DAY),
@@ -38,9 +38,11 @@ pub(super) fn fields(facts: &Facts<'_>) -> Vec<Field> {
         field("config_file", file),
     ];
     fields.extend(zeros(["io_threads_active"]));
-    fields.extend(config.server.bind.0.iter().enumerate().map(|(number, address)| {
-        let port = config.server.port;
-        field(format!("listener{number}"), format_args!("name=tcp,bind={address},port={port}"))
+    let ports = [("tcp", config.server.port), ("tls", config.tls.port)];
+    let ports = ports.into_iter().filter(|(_, port)| *port != 0);
+    let listeners = ports.flat_map(|it| config.server.bind.0.iter().map(move |bind| (it, bind)));
+    fields.extend(listeners.enumerate().map(|(number, ((name, port), bind))| {
+        field(format!("listener{number}"), format_args!("name={name},bind={bind},port={port}"))
     }));
     fields
 }

@@ -1,0 +1,109 @@
+//! Who gets through the port for other nodes. All services are behind this one gate.
+//!
+//! A node that has a secret or `tls.cluster` lets in whoever passes the handshake of [`crate::tls`]. One
+//! that has neither goes by addresses: its own machine and those of its members, or with
+//! `server.protected_mode` off, all. With `raft.allow_plain` it does both.
+
+use std::io;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::io::AsyncWriteExt;
+use tokio::net::{TcpListener, TcpStream, lookup_host};
+use tokio::time::timeout;
+use tokio_stream::StreamExt;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Status;
+
+use crate::server::Server;
+use crate::tls::{self, Stream, refusal};
+
+/// Handshakes at a time at one address. A member needs five connections.
+const HANDSHAKES_MAX: usize = 32;
+/// The first byte that a client of TLS sends.
+const TLS_HANDSHAKE: u8 = 22;
+/// How long somebody who is refused is told why; less than any handshake may take.
+const FAREWELL_MAX: Duration = Duration::from_millis(500);
+
+const NEEDS_PROOF: &str =
+    "neither a cluster secret (raft.secret_file) nor a certificate (tls.cluster)";
+const PROTECTED: &str = "in protected mode a node of another machine needs a cluster secret \
+     (raft.secret_file) or a certificate (tls.cluster), on both sides";
+
+/// The connections that are let in.
+pub(super) fn admitted(
+    server: Arc<Server>,
+    listener: TcpListener,
+) -> impl tokio_stream::Stream<Item = io::Result<Stream>> {
+    let admit = move |stream| admit(Arc::clone(&server), stream);
+    let accepted = tls::accept(listener, HANDSHAKES_MAX, "a node", admit);
+    ReceiverStream::new(accepted).map(|accepted| Ok(accepted.stream))
+}
+
+async fn admit(server: Arc<Server>, mut stream: TcpStream) -> io::Result<Stream> {
+    let mut first = [0];
+    if stream.peek(&mut first).await? == 0 {
+        return Err(io::ErrorKind::UnexpectedEof.into());
+    }
+    let config = server.config.config();
+    let why = match (first == [TLS_HANDSHAKE], config.nodes_use_tls()) {
+        (true, true) => return server.tls.accept_node(stream).await,
+        (true, false) => {
+            // Anything but TLS tells it; silence might be a crash.
+            stream.write_all(b"no TLS here\n").await?;
+            return Err(refusal(format!("it speaks TLS, and this node has {NEEDS_PROOF}")));
+        }
+        (false, true) if !config.raft.allow_plain => NEEDS_PROOF,
+        (false, _) if config.server.protected_mode && !is_near(&server, &stream).await? => {
+            PROTECTED
+        }
+        (false, _) => return Ok(Stream::new(stream)),
+    };
+    // Whether it listens is its own affair.
+    let _ = timeout(FAREWELL_MAX, turn_away(stream, why)).await;
+    Err(refusal(why))
+}
+
+/// Whether a connection comes from this machine or from that of a member.
+async fn is_near(server: &Server, stream: &TcpStream) -> io::Result<bool> {
+    let from = stream.peer_addr()?.ip();
+    if from.is_loopback() || from == stream.local_addr()?.ip() {
+        return Ok(true);
+    }
+    let members = server.replica.load().consensus.status().members;
+    Ok(join_all(members.values().map(|member| is_at(&member.rpc, from))).await.contains(&true))
+}
+
+async fn is_at(address: &str, ip: IpAddr) -> bool {
+    lookup_host(address).await.is_ok_and(|mut all| all.any(|it| it.ip() == ip))
+}
+
+/// Answers calls with the reason, in a way that every version understands.
+async fn turn_away(stream: TcpStream, why: &str) -> Result<(), h2::Error> {
+    let mut builder = h2::server::Builder::new();
+    builder.max_concurrent_streams(16).max_header_list_size(16 << 10);
+    let mut connection = builder.handshake::<_, &[u8]>(stream).await?;
+    while let Some((_, mut answer)) = connection.accept().await.transpose()? {
+        let status = Status::unauthenticated(format!("it refuses this node: {why}"));
+        answer.send_response(status.into_http(), true)?;
+        connection.graceful_shutdown();
+    }
+    Ok(())
+}
+
+/// What an operator should know about this node's gate and certificate.
+pub(super) fn warnings(server: &Server, node: raft::NodeId) -> impl Iterator<Item = String> {
+    let config = server.config.config();
+    let is_exposed = config.rpc_bindings().iter().any(|it| !it.address.ip().is_loopback());
+    let plain = match config.nodes_use_tls() {
+        true => config.raft.allow_plain.then_some("turn raft.allow_plain off when all can do it"),
+        false => is_exposed.then_some("set raft.secret_file or tls.cluster"),
+    };
+    let plain = plain.map(|help| format!("node {node} talks to nodes without TLS; {help}"));
+    let expiry = server.tls.expires_soon().then(|| {
+        format!("the certificate of node {node} has expired, or will within two weeks; replace it")
+    });
+    plain.into_iter().chain(expiry)
+}

@@ -1,0 +1,44 @@
+//! Users at the port for HTTP: by the same passwords, rules, delays and log of denials as at that for Redis clients.
+
+use std::net::SocketAddr;
+
+use bytes::Bytes;
+use resp::ReplyError;
+
+use crate::commands;
+use crate::commands::acl::{Context, Denial};
+use crate::server::{Client, Server, reads};
+use crate::session::Gatekeeper;
+
+impl Server {
+    /// Whether somebody at `address` knows a user's password, and that user may make a request. The users
+    /// that this node knows will do without a quorum, unless it `needs_latest`.
+    ///
+    /// # Errors
+    /// What a Redis client would hear. A user who needs no password has proven nothing, and is refused.
+    pub async fn vouch(
+        &self,
+        address: SocketAddr,
+        [name, password]: [&[u8]; 2],
+        request: &[Bytes],
+        needs_latest: bool,
+    ) -> Result<(), ReplyError> {
+        if needs_latest {
+            reads::barrier(&self.replica.load_full()).await?;
+        } else {
+            self.try_to_catch_up().await;
+        }
+        let _turn = self.access().throttle.turn(address.ip(), name).await?;
+        let note = |denial: &Denial| {
+            self.note_denial(&Client::passing(address), name, denial, Context::TopLevel);
+        };
+        let users = self.users();
+        let user = users.get(name).filter(|user| {
+            let credentials = self.credentials(user);
+            !credentials.is_nopass() && credentials.admit(password)
+        });
+        let user = user.ok_or(ReplyError::WrongPass).inspect_err(|_| note(&Denial::Auth))?;
+        let checked = user.check(commands::find(request)?, request);
+        checked.inspect_err(note).map_err(|denial| denial.error(name))
+    }
+}
