@@ -4,6 +4,8 @@
 CACHE  := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/talus
 VALKEY_VERSION := 9.1.0
 VALKEY := $(CACHE)/valkey-$(VALKEY_VERSION)/bin/valkey-server
+DENY_VERSION := 0.19.0
+DENY := $(CACHE)/cargo-deny-$(DENY_VERSION)/bin/cargo-deny
 export CARGO_TARGET_DIR ?= $(CACHE)/target
 export TALUS_VALKEY ?= $(VALKEY)
 
@@ -35,7 +37,7 @@ REDIS_TESTS := $(CACHE)/redis-tests
 COMPAT := tests/compatibility/run.py --talus $(RELEASE)/talus --tests $(REDIS_TESTS)
 ARGS ?=
 
-.PHONY: run build dist test quick differential compat lint doc jepsen jepsen-full jepsen-mutants simulate bench fix
+.PHONY: run build dist test quick differential compat lint audit doc jepsen jepsen-full jepsen-mutants simulate bench fix
 .PHONY: upgrade setup setup-test setup-compat setup-node setup-clients setup-jepsen setup-jepsen-full setup-bench
 
 run: build
@@ -95,9 +97,15 @@ simulate: setup
 	cargo build $(CARGO_FLAGS) --bin talus-simulation
 	$(RELEASE)/talus-simulation $(or $(ARGS),--first $$(date +%s)000 --minutes 60)
 
-lint: setup
+lint: setup $(DENY)
 	cargo fmt --all --check
+	@if [ -x $(DENY) ]; then $(DENY) --locked --workspace check bans licenses sources; \
+	  else echo "skipped: licences and versions with known advisories (deny.toml)"; fi
 	cargo clippy $(CARGO_FLAGS) --all-targets -- -D warnings
+
+# All of RustSec's advisories, as they are today. It needs GitHub, so it is no part of `make test`.
+audit: $(DENY)
+	$(DENY) --locked --workspace check advisories
 
 doc: setup
 	RUSTDOCFLAGS="-D warnings" cargo doc $(CARGO_FLAGS) --no-deps --quiet
@@ -152,6 +160,12 @@ $(VALKEY):
 	@command -v micromamba >/dev/null && micromamba create --quiet --yes --prefix $(abspath $(@D)/..) \
 	  --override-channels --channel conda-forge valkey-server=$(VALKEY_VERSION) >/dev/null || \
 	  echo "Valkey could not be fetched by micromamba: install that, or set TALUS_VALKEY to a valkey-server"
+
+# To compile it would take longer than all the rest of `make lint`.
+$(DENY):
+	@command -v micromamba >/dev/null && micromamba create --quiet --yes --prefix $(abspath $(@D)/..) \
+	  --override-channels --channel conda-forge cargo-deny=$(DENY_VERSION) >/dev/null || \
+	  echo "cargo-deny could not be fetched by micromamba: install that, or name one: make DENY=PATH"
 
 # Few machines list sources of packages, so those that this one has are read from lists of our own, which
 # change nothing for anybody else.
