@@ -44,9 +44,9 @@ load() {
 # MODE ADDRESSES OPTION...: writes every key once
 fill() { load ops --mode "$1" --addresses "$2" --fill --clients 8 --pipeline 64 "${@:3}" >/dev/null; }
 
-# PORT COMMAND CLIENTS PIPELINE REQUESTS: requests per second
+# PORT COMMAND CLIENTS PIPELINE REQUESTS OPTION...: requests per second
 benchmark() {
-  redis-benchmark -p "$1" -t "$2" -c "$3" -P "$4" -n "$5" -d 128 -r "$keys" --csv |
+  redis-benchmark -p "$1" -t "$2" -c "$3" -P "$4" -n "$5" -d 128 -r "$keys" --csv "${@:6}" |
     tail -n 1 | cut -d'"' -f4
 }
 

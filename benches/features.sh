@@ -1,11 +1,11 @@
-# Rows of compare.sh for scripts, streams, queues and messages, and for what users, tracking and keyspace events
-# cost.
+# Rows of compare.sh for scripts, streams, queues and messages, and for what users, tracking, keyspace events and
+# TLS cost.
 #
 # shellcheck shell=bash disable=SC2154,SC2034 # variables are compare.sh's
 # shellcheck disable=SC2317 # rows are called by name
 
 all+=(eval-write eval-read xadd group group-pending job-queue publish publish-across
-  with-acl with-tracking with-notifications)
+  with-acl with-tracking with-notifications with-tls)
 
 value=$(printf 'v%.0s' {1..128})
 
@@ -144,4 +144,19 @@ row_with-notifications() {
   redis-cli -p "$port" subscribe __keyevent@0__:expired >/dev/null 2>&1 &
   pids[subscriber]=$!
   switched_on 'with all keyspace events and a subscriber of expirations'
+}
+
+# One node, at its two ports. The client pays for TLS, too, on the same cores.
+row_with-tls() {
+  local at=$((port + 3)) files=$dir/tls args command
+  keys=$(scaled 100000)
+  "$bin/talus" tls init 127.0.0.1 --dir "$files" >/dev/null
+  one_talus --config "$files/127.0.0.1.toml" --set tls.http=no --set tls.auth_clients=no --tls-port "$at"
+  fill redis-set "$talus"
+  ours() { benchmark "$at" "${args[@]}" --tls --cacert "$files/ca.crt"; }
+  theirs() { benchmark "$port" "${args[@]}"; }
+  for command in get set; do
+    args=("$command" 50 16 "$(scaled 2000000)")
+    compare "${command^^} 50 x pipeline 16 over TLS, talus without" 0.7
+  done
 }
