@@ -23,7 +23,7 @@ pub enum Counter {
     Plain,
     /// Reads under the leader's lease.
     Lease,
-    /// Reads that may be [`BOUND_MS`] old, and say so in their invocation.
+    /// Reads that may be `BOUND_MS` old, and say so in their invocation.
     Bounded,
     /// Reads at the level `session`. All processes share the latest token, here with its index, so
     /// that they are one session, which must miss nothing.
