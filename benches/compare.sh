@@ -570,6 +570,8 @@ row_memory-limit-3() {
 
 # shellcheck source=benches/features.sh
 source "$(dirname "$0")/features.sh"
+# shellcheck source=benches/replicas.sh
+source "$(dirname "$0")/replicas.sh"
 
 # ---- one row after the other, each in a process of its own, so that one may fail ----
 

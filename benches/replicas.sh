@@ -1,0 +1,70 @@
+# Rows of compare.sh for what replicas are good for: read levels, how far they are behind, and how soon a new one is there.
+#
+# shellcheck shell=bash disable=SC2154,SC2034 # variables are compare.sh's
+# shellcheck disable=SC2317 # rows are called by name
+
+all+=(read-levels replica-lag full-sync)
+
+# LEVEL WHERE ADDRESSES TARGET
+read_level() {
+  local args=(ops --mode redis-get --addresses "$3") level=$1
+  ours() { load "${args[@]}" --on-connect "CLIENT CONSISTENCY $level"; }
+  theirs() { load "${args[@]}"; }
+  compare "GET $1, 3 nodes, 50 clients $2, talus linearizable" "$4"
+}
+
+row_read-levels() {
+  local level
+  keys=$etcd_keys
+  three_talus
+  fill redis-set "$talus"
+  read_level lease 'at the leader' "$(leader)" 2
+  for level in lease session 'bounded 100' stale; do
+    read_level "$level" 'over all' "$(three "$port")" –
+  done
+}
+
+# Microseconds until the second node has applied what the first one has, again and again
+lags() {
+  local token begin _
+  exec 3<>"/dev/tcp/127.0.0.1/$port" 4<>"/dev/tcp/127.0.0.1/$((port + 10))"
+  for _ in $(seq 500); do
+    printf 'CLIENT TOKEN\r\n' >&3
+    read -r _ <&3 && read -r token <&3
+    begin=${EPOCHREALTIME/./}
+    printf 'CLIENT WAITTOKEN %s\n' "$token" >&4
+    read -r _ <&4
+    echo $((${EPOCHREALTIME/./} - begin))
+    sleep 0.005
+  done
+}
+
+row_replica-lag() {
+  three_talus
+  seconds=60 load ops --mode redis-set --addresses "$talus" >/dev/null 2>&1 &
+  pids[load]=$!
+  sleep 1
+  print_row 'a follower behind its leader, beside SET of 50 clients: p50, p99, µs' \
+    "$(lags | sort -g | awk '{ v[NR] = $1 } END { print v[int(NR / 2)] ", " v[int(NR * 0.99)] }')" – – –
+}
+
+# The peer copies the same files on the same disk, and syncs them.
+row_full-sync() {
+  local files megabytes begin copied
+  one_talus
+  fill redis-set "$talus" --value-bytes 1024
+  redis-cli -p "$port" set big 1 >/dev/null
+  redis-cli -p "$port" bgrewriteaof >/dev/null
+  sleep 20
+  mapfile -t files < <(find "$dir/talus0" -path '*/store-*' -name '*.sst')
+  megabytes=$(du -cm "${files[@]}" | awk 'END { print $1 }')
+  mkdir "$dir/copy"
+  begin=$EPOCHREALTIME
+  cp "${files[@]}" "$dir/copy" && sync "$dir"/copy/*
+  copied=$(since "$begin")
+  talus_node 1
+  await talus1 redis-cli -p $((port + 10)) ping
+  awk "BEGIN { print $megabytes / $(follow) }" >"$dir/sync.ours"
+  awk "BEGIN { print $megabytes / $copied }" >"$dir/sync.theirs"
+  print_medians "full sync of $megabytes MiB, MiB/s, cp and sync" 0.6 sync
+}
