@@ -319,7 +319,9 @@ impl<S: StateMachine> Inner<S> {
         self.established().await?;
         let successor = |metrics: &Metrics<S>| {
             let answering = self.heard_within(metrics, asked.elapsed());
-            let to = to.map_or_else(|| self.best_successor(metrics, &answering), Ok)?;
+            // Who answers first need not come first by priority, so for a while nobody else will do.
+            let is_strict = asked.elapsed() < self.options().lease() / 2;
+            let to = to.map_or_else(|| self.best_successor(metrics, &answering, is_strict), Ok)?;
             self.check_successor(metrics, &answering, to)
         };
         self.patiently(self.options().lease(), successor).await
@@ -373,12 +375,21 @@ impl<S: StateMachine> Inner<S> {
         let _ = self.raft().vote(request).await;
     }
 
-    fn best_successor(&self, metrics: &Metrics<S>, answering: &BTreeSet<NodeId>) -> Result<NodeId> {
+    fn best_successor(
+        &self,
+        metrics: &Metrics<S>,
+        answering: &BTreeSet<NodeId>,
+        is_strict: bool,
+    ) -> Result<NodeId> {
+        let rank_of = |id: &NodeId| rank(self.sender().probes.priority_of(*id));
         let mut others = voters(metrics);
         others.remove(&self.node());
+        if is_strict && let Some(first) = others.iter().map(rank_of).min() {
+            others.retain(|id| rank_of(id) == first);
+        }
         let best = others.intersection(answering).max_by_key(|id| {
-            let rank = rank(self.sender().probes.priority_of(**id));
-            (self.check_caught_up(metrics, **id).is_ok(), Reverse(rank), matched(metrics, **id))
+            let is_caught_up = self.check_caught_up(metrics, **id).is_ok();
+            (is_caught_up, Reverse(rank_of(id)), matched(metrics, **id))
         });
         best.copied().ok_or_else(|| match others.first() {
             Some(silent) => MembershipError::Silent(*silent),
