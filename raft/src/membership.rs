@@ -312,24 +312,44 @@ impl<S: StateMachine> Inner<S> {
         Err(MembershipError::NotLeader { leader: Some(leader) })
     }
 
-    /// `to`, or the best successor, if it could take over now.
-    async fn successor(&self, to: Option<NodeId>) -> Result<NodeId> {
+    /// `to`, or the best of the other voters, if it could take over now.
+    async fn choose_successor(&self, to: Option<NodeId>) -> Result<NodeId> {
+        if let Some(to) = to {
+            return self.successor_among(&[to].into(), self.options().lease()).await;
+        }
+        let mut others = voters(&self.leading()?);
+        others.remove(&self.node());
+        // Who answers first need not come first by priority, so for a while nobody else will do.
+        let first = others.iter().map(|id| self.rank_of(*id)).min();
+        let preferred = others.iter().copied().filter(|id| Some(self.rank_of(*id)) == first);
+        let patience = self.options().lease() / 2;
+        match self.successor_among(&preferred.collect(), patience).await {
+            Err(refusal) if refusal.may_pass() => self.successor_among(&others, patience).await,
+            chosen => chosen,
+        }
+    }
+
+    /// The best of these that could take over now, or within `limit`.
+    async fn successor_among(&self, some: &BTreeSet<NodeId>, limit: Duration) -> Result<NodeId> {
         let asked = Instant::now();
         // This asks all members now, so that their answers need not wait for the next heartbeat.
         self.established().await?;
-        let successor = |metrics: &Metrics<S>| {
+        let best = |metrics: &Metrics<S>| {
             let answering = self.heard_within(metrics, asked.elapsed());
-            // Who answers first need not come first by priority, so for a while nobody else will do.
-            let is_strict = asked.elapsed() < self.options().lease() / 2;
-            let to = to.map_or_else(|| self.best_successor(metrics, &answering, is_strict), Ok)?;
-            self.check_successor(metrics, &answering, to)
+            let check = |id| self.check_successor(metrics, &answering, id);
+            let merit = |id: &NodeId| {
+                let is_fit = (answering.contains(id), check(*id).is_ok());
+                (is_fit, Reverse(self.rank_of(*id)), matched(metrics, *id), Reverse(*id))
+            };
+            let best = some.iter().copied().max_by_key(merit);
+            check(best.ok_or(MembershipError::LastVoter(self.node()))?)
         };
-        self.patiently(self.options().lease(), successor).await
+        self.patiently(limit, best).await
     }
 
     async fn transfer(&self, to: Option<NodeId>) -> Result<NodeId> {
         let term = self.leading()?.current_term;
-        let to = self.successor(to).await?;
+        let to = self.choose_successor(to).await?;
         if to == self.node() {
             return Ok(to);
         }
@@ -375,26 +395,8 @@ impl<S: StateMachine> Inner<S> {
         let _ = self.raft().vote(request).await;
     }
 
-    fn best_successor(
-        &self,
-        metrics: &Metrics<S>,
-        answering: &BTreeSet<NodeId>,
-        is_strict: bool,
-    ) -> Result<NodeId> {
-        let rank_of = |id: &NodeId| rank(self.sender().probes.priority_of(*id));
-        let mut others = voters(metrics);
-        others.remove(&self.node());
-        if is_strict && let Some(first) = others.iter().map(rank_of).min() {
-            others.retain(|id| rank_of(id) == first);
-        }
-        let best = others.intersection(answering).max_by_key(|id| {
-            let is_caught_up = self.check_caught_up(metrics, **id).is_ok();
-            (is_caught_up, Reverse(rank_of(id)), matched(metrics, **id))
-        });
-        best.copied().ok_or_else(|| match others.first() {
-            Some(silent) => MembershipError::Silent(*silent),
-            None => MembershipError::LastVoter(self.node()),
-        })
+    fn rank_of(&self, id: NodeId) -> u32 {
+        rank(self.sender().probes.priority_of(id))
     }
 
     fn check_successor(

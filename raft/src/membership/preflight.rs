@@ -16,7 +16,7 @@ impl<S: StateMachine> Consensus<S> {
     /// Who would lead after [`transfer_leader`](Self::transfer_leader).
     pub async fn check_transfer(&self, to: Option<NodeId>) -> Result<NodeId> {
         self.check_priority(to)?;
-        self.detached(move |inner| async move { inner.successor(to).await }).await
+        self.detached(move |inner| async move { inner.choose_successor(to).await }).await
     }
 
     pub(super) fn check_priority(&self, to: Option<NodeId>) -> Result<()> {
