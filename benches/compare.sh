@@ -317,7 +317,7 @@ memory() { awk '/VmRSS/ { printf "%.1f\n", $2 / 1024 }' "/proc/${pids[talus0]}/s
 
 all=(set-50 set-1 set-50x16 set-50x16-memory get-50 get-50x16 set-3 set-3x16 get-3
   writes-50 writes-50x16 reads-50 reads-50x16 pop-and-count
-  large-hash large-list large-set large-sorted-set random-hset random-zadd cold-get cold-set cold-sort disk-after-delete
+  large-hash large-list large-set large-sorted-set random-hset random-zadd cold-get cold-set cold-sort disk-after-delete disk-of-text
   cold-get-50x16 tail-get tail-set beside-keys-get beside-keys-set restart memory-idle memory-writes memory-limit
   memory-limit-3)
 
@@ -456,6 +456,22 @@ row_disk-after-delete() {
   while [ "$(table_bytes)" -gt $((living * 13 / 10)) ] && [ $((SECONDS - begin)) -lt 600 ]; do sleep 1; done
   print_row "bytes on disk for a byte that lives, after DEL of 9 of 10 of $keys keys, and s until then" \
     "$(awk "BEGIN { printf \"%.2f\", $(table_bytes) / $living }"), $((SECONDS - begin))" – – '<= 1.3'
+}
+
+# Records as applications cache them: the same names in each, values of their own.
+row_disk-of-text() {
+  local at
+  one_talus
+  redis_node 0 "${in_memory[@]}"
+  seq "$keys" | awk '{ printf "SET user:%d \x27{\"id\":%d,\"name\":\"%x %x\",\"email\":\"%x@example.com\",\"created\":%d,\"roles\":[\"reader\"]}\x27\n",
+    $1, $1, rand() * 2e9, rand() * 2e9, rand() * 2e9, 1.7e9 + rand() * 1e8 }' >"$dir/commands"
+  for at in "$port" "$peer_port"; do redis-cli -p "$at" --pipe <"$dir/commands" >/dev/null; done
+  redis-cli -p "$peer_port" save >/dev/null
+  redis-cli -p "$port" compact >/dev/null
+  sleep "$((5 * seconds))"
+  echo $(($(table_bytes) / keys)) >"$dir/bytes.ours"
+  echo $(($(stat -c %s "$dir/redis0/dump.rdb") / keys)) >"$dir/bytes.theirs"
+  print_medians "bytes on disk for a JSON record, RDB of redis" – bytes
 }
 
 row_set-3() {

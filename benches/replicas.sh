@@ -3,7 +3,7 @@
 # shellcheck shell=bash disable=SC2154,SC2034 # variables are compare.sh's
 # shellcheck disable=SC2317 # rows are called by name
 
-all+=(read-levels replica-lag full-sync)
+all+=(read-levels replica-lag full-sync beside-sync beside-throttled-sync)
 
 # LEVEL WHERE ADDRESSES TARGET
 read_level() {
@@ -48,23 +48,58 @@ row_replica-lag() {
     "$(lags | sort -g | awk '{ v[NR] = $1 } END { print v[int(NR / 2)] ", " v[int(NR * 0.99)] }')" – – –
 }
 
-# The peer copies the same files on the same disk, and syncs them.
-row_full-sync() {
-  local files megabytes begin copied
-  one_talus
+# OPTION...: a node with a gigabyte in its files, and an empty one
+full_and_empty() {
+  one_talus "$@"
   fill redis-set "$talus" --value-bytes 1024
   redis-cli -p "$port" set big 1 >/dev/null
   redis-cli -p "$port" bgrewriteaof >/dev/null
   sleep 20
   mapfile -t files < <(find "$dir/talus0" -path '*/store-*' -name '*.sst')
   megabytes=$(du -cm "${files[@]}" | awk 'END { print $1 }')
+  talus_node 1
+  await talus1 redis-cli -p $((port + 10)) ping
+}
+
+# The peer copies the same files on the same disk, and syncs them.
+row_full-sync() {
+  local begin
+  full_and_empty
   mkdir "$dir/copy"
   begin=$EPOCHREALTIME
   cp "${files[@]}" "$dir/copy" && sync "$dir"/copy/*
-  copied=$(since "$begin")
-  talus_node 1
-  await talus1 redis-cli -p $((port + 10)) ping
+  awk "BEGIN { print $megabytes / $(since "$begin") }" >"$dir/sync.theirs"
   awk "BEGIN { print $megabytes / $(follow) }" >"$dir/sync.ours"
-  awk "BEGIN { print $megabytes / $copied }" >"$dir/sync.theirs"
   print_medians "full sync of $megabytes MiB, MiB/s, cp and sync" 0.6 sync
+}
+
+# The slowest hundredth of the SETs of ten clients at the leader, in one second
+leader_p99() { seconds=1 keys=1000 load p99_us --mode redis-set --clients 10 --addresses "$talus"; }
+
+# WHAT TARGET COMMAND...: that while a command runs, against the same afterwards. The command prints its seconds.
+p99_during() {
+  local busy _
+  "${@:3}" >"$dir/took" &
+  busy=$!
+  while kill -0 "$busy" 2>/dev/null; do leader_p99; done >"$dir/p99.ours"
+  wait "$busy"
+  for _ in $(seq 5); do leader_p99; done >"$dir/p99.theirs"
+  print_medians "p99 of SET, µs, during $1 ($megabytes MiB in $(<"$dir/took") s), afterwards" "$2" p99
+}
+
+verify() {
+  local begin=$EPOCHREALTIME
+  cluster verify >/dev/null
+  since "$begin"
+}
+
+row_beside-sync() {
+  full_and_empty
+  p99_during 'a full sync' '<= 2' follow
+  p99_during 'a verification' – verify
+}
+
+row_beside-throttled-sync() {
+  full_and_empty --set raft.snapshot_bytes_per_s=50mb
+  p99_during 'a full sync at 50 MiB/s' '<= 2' follow
 }
