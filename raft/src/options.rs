@@ -5,9 +5,9 @@
 //! message, then waits a random time between `election_min_ms` and `election_max_ms`, asks for
 //! pre-votes and votes (two round trips and one fsync) and commits its first entry. With the
 //! defaults that is 800 + 400..800 ms, counted from a message at most 100 ms old when the leader
-//! died: 1.1 to 1.6 s, and with 400 ms of spread between two candidates they hardly ever collide.
-//! So clients are served again within 2 s. Shorter times would save half a second and make every
-//! fsync that stalls for as long an election.
+//! fell silent: 1.1 to 1.6 s. Shorter times would make every stall of that length an election.
+//! If the leader's port refuses connections, it is no stall, and only the lease is waited for
+//! (`probe/priority.rs`).
 
 use std::time::Duration;
 

@@ -304,8 +304,8 @@ settings! {
         /// An idle leader is heard from this often. Longer than the slowest fsync of a follower.
         heartbeat_ms: Millis = "100" .within(10, 60_000);
         /// A follower that hears nothing for `election_timeout_max_ms`, plus a random time between
-        /// both bounds, stands for election. Reads at the level `lease` rely on it that no member has
-        /// less here than the leader.
+        /// both bounds, stands for election; without that random time if the leader's process is gone.
+        /// Reads at the level `lease` rely on it that no member has less here than the leader.
         election_timeout_min_ms: Millis = "400" .within(50, 300_000);
         /// See `election_timeout_min_ms`.
         election_timeout_max_ms: Millis = "800" .within(100, 600_000);

@@ -16,7 +16,7 @@ pub(super) async fn run(server: Arc<Server>) {
         let consensus = server.replica.load().consensus.clone();
         let is_drained = server.replica.load().is_drained();
         let priority = if is_drained { 0 } else { server.config.now().node.priority };
-        consensus.stand_by(priority);
+        consensus.stand_by(priority).await;
         if priority == 0
             && consensus.status().is_leader()
             && let Some(successor) = consensus.successor()

@@ -42,6 +42,18 @@ fn a_leader_that_dies_is_replaced_within_two_seconds() {
 }
 
 #[test]
+fn a_leader_that_is_gone_gets_its_lease_and_no_more() {
+    let long = ["min_ms=2400", "max_ms=2500"].map(|it| format!("--set=raft.election_timeout_{it}"));
+    let mut cluster = Cluster::start_with(3, &[&long[0], &long[1]]);
+    cluster.await_acquaintance();
+    let leader = cluster.await_leader();
+    cluster.nodes[leader].kill();
+    let took = cluster.wait_for("another leader", |it| it.leader().is_some());
+    // One that is only silent would be replaced after 4.8 s.
+    assert!((2000..4500).contains(&took.as_millis()), "{took:?}");
+}
+
+#[test]
 fn a_leader_that_is_told_to_stop_hands_over() {
     let mut cluster = Cluster::start(3);
     for name in ["s", "t"] {

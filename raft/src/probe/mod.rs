@@ -58,6 +58,8 @@ struct Sample {
     clock_ms: u64,
     room: Room,
     priority: u32,
+    /// A later probe has failed, as it does at once where no process listens. Of one that hangs nothing is known.
+    is_gone: bool,
 }
 
 impl Probes {
@@ -83,6 +85,10 @@ impl Probes {
         let mut samples = self.samples.lock();
         samples.insert(id, sample);
         self.clocks.agree(&samples);
+    }
+
+    fn note_gone(&self, id: NodeId) {
+        self.samples.lock().entry(id).and_modify(|sample| sample.is_gone = true);
     }
 
     fn recent(&self, id: NodeId) -> Option<Sample> {
@@ -112,7 +118,8 @@ pub(crate) async fn probe(
         return Err(Status::unavailable("another process has greeted meanwhile"));
     }
     let priority = reply.priority.unwrap_or(priority::DEFAULT);
-    probes.note(id, Sample { asked, answered, clock_ms: reply.clock_ms, room, priority });
+    let clock_ms = reply.clock_ms;
+    probes.note(id, Sample { asked, answered, clock_ms, room, priority, is_gone: false });
     probes.addresses.learn(sender.node, id, address, &reply);
     Ok(reply)
 }
@@ -141,7 +148,11 @@ pub(crate) async fn run<S: StateMachine>(inner: Weak<Inner<S>>) {
         known = addresses;
         for (id, address) in candidates.into_iter().filter(|(id, _)| is_asked(id)) {
             let (sender, peers) = (inner.sender().clone(), inner.peers().clone());
-            let asked = async move { probe(&sender, &peers, id, &address).await };
+            let asked = async move {
+                if probe(&sender, &peers, id, &address).await.is_err() {
+                    sender.probes.note_gone(id);
+                }
+            };
             tokio::spawn(timeout(PATIENCE, asked));
         }
         drop(inner);

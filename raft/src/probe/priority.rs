@@ -2,8 +2,12 @@
 //!
 //! The others let it stand for election first. They cannot hold back for ever: one of them may alone have the end of the
 //! log, and then nobody else can be elected. Nobody is deposed for another's priority.
+//!
+//! A leader that is silent may only be slow, and gets an election timeout after its lease. One that probes find gone gets
+//! none. That is as safe as any election: voters keep the lease, and are asked for a pre-vote first.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use super::{Probes, Room};
 use crate::consensus::Consensus;
@@ -17,6 +21,8 @@ pub(super) const DEFAULT: u32 = 100;
 const LEASES_OF_LATER: u32 = 3;
 /// The same for a voter with priority 0, which comes after those.
 const LEASES_OF_LAST: u32 = 5;
+/// openraft counts a lease from a little later than the message has arrived.
+const LEASE_MARGIN: Duration = Duration::from_millis(10);
 
 /// Orders priorities: the lowest comes first, and 0 last.
 pub(crate) fn rank(priority: u32) -> u32 {
@@ -33,8 +39,8 @@ impl Probes {
 /// Priorities.
 impl<S: StateMachine> Consensus<S> {
     /// Gives this node a priority, and decides by it whether it may stand for election now. To be repeated several
-    /// times in a lease.
-    pub fn stand_by(&self, priority: u32) {
+    /// times in a lease. If the leader is gone, it waits for the end of its lease, and stands.
+    pub async fn stand_by(&self, priority: u32) {
         self.probes().priority.store(priority, Ordering::Relaxed);
         let comes_before = |id| rank(self.priority_of(id)) < rank(priority);
         let leases = match self.successor() {
@@ -43,7 +49,20 @@ impl<S: StateMachine> Consensus<S> {
             _ => 0,
         };
         let silence = self.leader_silence().unwrap_or_else(|| self.inner().opened.elapsed());
-        self.raft().runtime_config().elect(silence >= leases * self.options().lease());
+        let lease = self.options().lease();
+        self.raft().runtime_config().elect(silence >= leases * lease);
+        if leases == 0 && self.is_leader_gone() {
+            tokio::time::sleep((lease + LEASE_MARGIN).saturating_sub(silence)).await;
+            if self.is_leader_gone() {
+                // Consensus that has stopped says so elsewhere.
+                let _ = self.raft().trigger().elect(true).await;
+            }
+        }
+    }
+
+    fn is_leader_gone(&self) -> bool {
+        let leader = self.inner().status.borrow().leader;
+        leader.and_then(|id| self.probes().recent(id)).is_some_and(|sample| sample.is_gone)
     }
 
     /// The priority of a member, as far as it is known here.
