@@ -98,7 +98,7 @@ pub struct Options {
     pub mode: Mode,
     /// What they are.
     pub target: Target,
-    /// Nodes that run another binary of Talus than the target's.
+    /// Nodes that begin as another binary of Talus than the target's; of two the later counts.
     pub binaries: Vec<(u32, PathBuf)>,
     /// Where their logs and data go; it is made if it is not there.
     pub dir: PathBuf,
@@ -177,7 +177,7 @@ pub fn lacks(mode: Mode) -> Vec<String> {
 }
 
 impl Options {
-    /// What that node is.
+    /// What that node begins as.
     pub fn target_of(&self, node: u32) -> Target {
         let own = self.binaries.iter().rfind(|(of, _)| *of == node);
         own.map_or_else(|| self.target.clone(), |(_, binary)| Target::Talus(binary.clone()))
@@ -451,7 +451,7 @@ impl Shared {
                 disk::Store::ext4(image, &self.mark, number)
             }
         };
-        let node = Node::new(number, store?, self.log(number));
+        let node = Node::new(number, self.options.target_of(number), store?, self.log(number));
         if self.clock.is_some() {
             clock::create(&node.clock_file(self))?;
         }

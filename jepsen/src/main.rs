@@ -91,9 +91,12 @@ struct Common {
     /// The server binary [default: talus beside this program, or else in PATH]
     #[arg(long, value_name = "PATH", env = "TALUS")]
     talus: Option<PathBuf>,
-    /// Another binary for one node, as during an upgrade; may be repeated
+    /// Another binary for one node to begin as; may be repeated
     #[arg(long = "talus-of", value_name = "NODE=PATH", value_parser = binary)]
     binaries: Vec<(u32, PathBuf)>,
+    /// The binary that nodes begin as in runs with the fault upgrade
+    #[arg(long, value_name = "PATH")]
+    previous: Option<PathBuf>,
     /// Faults leave a majority whole, and service must go on
     #[arg(long)]
     liveness: bool,
@@ -288,6 +291,7 @@ impl Common {
             mode: self.mode(),
             target,
             binaries: self.binaries.clone(),
+            previous: self.previous.as_deref().map(whole).transpose()?,
             rate: self.rate.unwrap_or(rate),
             concurrency: self.concurrency,
             liveness: self.liveness,

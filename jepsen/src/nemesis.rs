@@ -29,6 +29,7 @@ mod processes;
 mod room;
 mod snapshots;
 mod twin;
+mod upgrade;
 
 pub use effect::{Effect, Until, install};
 pub use fault::{Churn, Clock, Cost, Damage, Fault, Partition, Snapshots, Who, listed};

@@ -31,6 +31,8 @@ pub struct Member {
     pub role: String,
     /// `healthy`, `catching_up` or `unreachable`.
     pub state: String,
+    /// The highest feature level that it knows.
+    level: Option<u64>,
     /// The node that it is, if that is one of ours.
     #[serde(skip)]
     pub node: Option<u32>,
@@ -111,6 +113,16 @@ impl Cluster {
                 false => Err(Problem::new("all was not well before", format!("{members:?}"))),
             }
         })
+    }
+
+    /// Fails unless the log has the highest feature level that any member knows.
+    pub fn expect_highest_level(&self) -> Result<(), Problem> {
+        let known = self.members()?.iter().filter_map(|member| member.level).max();
+        let level = self.ask_any("/v1/cluster", &Request::Get)?["level"].as_u64();
+        match level {
+            Some(_) if level == known => Ok(()),
+            _ => Err(Problem::new("the feature level", format!("is {level:?}, not {known:?}"))),
+        }
     }
 
     /// One of the node's metrics.

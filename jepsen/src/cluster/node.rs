@@ -15,13 +15,15 @@ use super::network::Network;
 use super::process::{self, Process};
 use super::target::Site;
 use super::trace::{Sync, Trace};
-use super::{Problem, Shared, clock, cpu};
+use super::{Problem, Shared, Target, clock, cpu};
 use crate::check::crashes;
 
 /// A node and its processes.
 #[derive(Debug)]
 pub struct Node {
     number: u32,
+    /// What it is started as.
+    pub target: Target,
     processes: Vec<Process>,
     /// What limits their memory. It is dropped after them.
     group: Option<Group>,
@@ -42,9 +44,10 @@ pub struct Node {
 
 impl Node {
     /// A node that was never started.
-    pub fn new(number: u32, store: Store, log: PathBuf) -> Self {
+    pub fn new(number: u32, target: Target, store: Store, log: PathBuf) -> Self {
         Self {
             number,
+            target,
             processes: Vec::new(),
             group: None,
             store,
@@ -85,8 +88,7 @@ impl Node {
         if self.store.is_filled() {
             process::note(&self.log, crashes::DISK_FULL);
         }
-        let target = shared.options.target_of(self.number);
-        for mut command in target.commands(site, &shared.options.settings)? {
+        for mut command in self.target.commands(site, &shared.options.settings)? {
             if let Some(group) = &self.group {
                 command = group.around(&command);
             }

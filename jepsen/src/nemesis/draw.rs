@@ -11,8 +11,22 @@ use crate::cluster::network::Way;
 const DAY: i64 = 86_400;
 /// Beside another fault nobody could tell whose doing it is.
 const ALONE: &[&str] = &["costly", "twin", "disk-low", "crawl"];
-/// Pairs that share no cycle: the second could make a wrong clock that of a majority.
-const APART: [[&str; 2]; 2] = [["clock-ahead", "clock"], ["clock-ahead", "member"]];
+/// Where a majority must stay whole, these leave no room for others either.
+const ALONE_IF_LIVE: &[&str] = &["member", "transfer", "failover", "upgrade", "replace"];
+/// Pairs that share no cycle.
+const APART: &[[&str; 2]] = &[
+    // The second could make a wrong clock that of a majority.
+    ["clock-ahead", "clock"],
+    ["clock-ahead", "member"],
+    ["clock-ahead", "replace"],
+    // The second could remove the member that holds the feature level down.
+    ["upgrade", "member"],
+    ["upgrade", "replace"],
+    ["upgrade", "wipe"],
+    ["upgrade", "torn-tail"],
+    // There is one place for a newcomer.
+    ["member", "replace"],
+];
 
 /// Whether a snapshot that is drawn is installed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,15 +87,13 @@ impl Scope {
         if self.full || self.drawn.iter().any(clashes) {
             return None;
         }
-        let stands_alone = ALONE.contains(&name)
-            || self.liveness && ["member", "transfer", "failover"].contains(&name);
+        let stands_alone = ALONE.contains(&name) || self.liveness && ALONE_IF_LIVE.contains(&name);
         if stands_alone && !first {
             return None;
         }
         self.full = stands_alone;
         let broken_leaders = self.victims.is_empty() && self.leaders == 0;
-        let breaks =
-            !["clock", "clock-ahead", "member", "transfer", "failover", "costly"].contains(&name);
+        let breaks = !stands_alone && !["clock", "clock-ahead"].contains(&name);
         if self.liveness && broken_leaders && breaks {
             return None;
         }
@@ -137,6 +149,8 @@ impl Scope {
                 Fault::ClientReset { who: self.who(rng), every_ms: pick(&[100, 300, 1000], rng) }
             }
             "client-cut" => self.client_cut(rng),
+            "upgrade" => Fault::Upgrade(self.order(rng)),
+            "replace" => Fault::Replace(pick(&self.all, rng)),
             _ => return None,
         })
     }

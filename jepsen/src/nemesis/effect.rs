@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::fault::{Fault, Who, listed};
 use super::{
-    clients, costly, crawl, disks, hogs, links, members, processes, room, snapshots, twin,
+    clients, costly, crawl, disks, hogs, links, members, processes, room, snapshots, twin, upgrade,
 };
 use crate::client::IMPOSSIBLE;
 use crate::cluster::{Cluster, Problem};
@@ -135,6 +135,8 @@ pub fn install<'a>(fault: &'a Fault, cluster: &'a Cluster) -> Result<Effect<'a>,
         Fault::Move(who) => processes::relocate(cluster, who),
         Fault::ClientReset { who, every_ms } => clients::reset(cluster, who, *every_ms),
         Fault::ClientCut { who, lost, period_ms } => clients::cut(cluster, who, *lost, *period_ms),
+        Fault::Upgrade(order) => upgrade::upgrade(cluster, order),
+        Fault::Replace(node) => members::replace(cluster, *node),
     }
 }
 

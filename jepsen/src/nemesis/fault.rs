@@ -266,10 +266,14 @@ pub enum Fault {
         /// For so long each time, with as long a rest, or all the time.
         period_ms: Option<u64>,
     },
+    /// In this order, one after the other is restarted as the current version.
+    Upgrade(Vec<u32>),
+    /// A newcomer takes the place of this node: the one churn that a run can insist on.
+    Replace(u32),
 }
 
 /// All faults: names as events and command lines have them, and what each does, for people.
-pub const KINDS: [(&str, &str); 29] = [
+pub const KINDS: [(&str, &str); 31] = [
     ("partition", "cuts links between nodes, both ways or one, for good or on and off"),
     ("kill", "kills processes (-9) and starts them again"),
     ("failover", "kills the leader (-9), and nothing else"),
@@ -305,6 +309,8 @@ pub const KINDS: [(&str, &str); 29] = [
         "client-cut",
         "cuts clients off from nodes, or only from their replies, for good or on and off",
     ),
+    ("upgrade", "restarts one node after the other: from --previous, back, and on to the current"),
+    ("replace", "has a newcomer take the place of a member, by the call for that"),
 ];
 
 /// Only their names.
@@ -351,6 +357,8 @@ impl Fault {
             Self::Move(_) => "move",
             Self::ClientReset { .. } => "client-reset",
             Self::ClientCut { .. } => "client-cut",
+            Self::Upgrade(_) => "upgrade",
+            Self::Replace(_) => "replace",
         }
     }
 
@@ -397,6 +405,8 @@ impl Fault {
             | Self::Outage(_)
             | Self::Twin { .. }
             | Self::Member(_)
+            | Self::Upgrade(_)
+            | Self::Replace(_)
             | Self::Transfer { .. } => None,
         }
     }

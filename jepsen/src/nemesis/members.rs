@@ -96,7 +96,7 @@ fn elected(cluster: &Cluster, old: u32, until: &Until<'_>) -> Outcome {
     Ok(())
 }
 
-fn replace(cluster: &Cluster, node: u32) -> Installed<'_> {
+pub(super) fn replace(cluster: &Cluster, node: u32) -> Installed<'_> {
     join_spare(cluster, false)?;
     let replaced = demote_spare(cluster).and_then(|()| cluster.replace(node, cluster.spare()));
     replaced.inspect_err(|_| drop(dismiss_spare(cluster)))?;

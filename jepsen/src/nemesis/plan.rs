@@ -32,12 +32,14 @@ const LONG_PAUSE_FROM: Duration = Duration::from_secs(50);
 /// So much longer than what else its cycle breaks a fault lasts in which a snapshot is installed: that
 /// needs a majority besides.
 const INSTALL: Duration = Duration::from_secs(10);
+/// The same of an upgrade, for each node: it waits until all are well.
+const RESTART: Duration = Duration::from_secs(3);
 const REST: Duration = Duration::from_secs(5);
 const FAULTS_MAX: usize = 3;
 /// In these nobody serves for a while.
 const DARK: [&str; 2] = ["outage", "twin"];
 /// The others have to make up for whom these break.
-const OF_A_MINORITY: &[&str] = &["wipe", "clock-ahead", "crawl"];
+const OF_A_MINORITY: &[&str] = &["wipe", "clock-ahead", "crawl", "replace"];
 
 /// A fault with its time.
 #[derive(Debug, Clone, PartialEq)]
@@ -164,8 +166,12 @@ impl Planner {
             let Some(fault) = scope.draw(name, place == 0, &mut self.rng) else { continue };
             let is_first = steps.is_empty();
             let (start, end) = if is_first { (start, end) } else { self.within(start, end) };
-            let end = if fault.installs() { (last + INSTALL).min(limit) } else { end };
-            steps.push(Step { start, end, fault });
+            let end = match fault {
+                _ if fault.installs() => last + INSTALL,
+                Fault::Upgrade(_) => last + RESTART * self.nodes,
+                _ => end,
+            };
+            steps.push(Step { start, end: end.min(limit), fault });
         }
         self.to_install = false;
         steps

@@ -32,14 +32,9 @@ pub(super) fn outage<'a>(cluster: &'a Cluster, first: &'a [u32]) -> Installed<'a
 
 pub(super) fn term<'a>(cluster: &'a Cluster, who: &Who) -> Installed<'a> {
     let nodes = resolve(cluster, who)?;
-    let terminate = |node: u32| {
-        let mut locked = cluster.node(node)?;
-        is_up(locked.runs())?;
-        if locked.terminate(TERM_MAX) { Ok(()) } else { Err(too_long(node)) }
-    };
     // All at once: the last to end has nobody to hand over to.
     let outcomes: Vec<Outcome> = std::thread::scope(|scope| {
-        let threads = nodes.iter().map(|node| scope.spawn(move || terminate(*node)));
+        let threads = nodes.iter().map(|node| scope.spawn(move || terminate(cluster, *node)));
         let threads: Vec<_> = threads.collect();
         let panicked = |_| Err(Problem::new("term", "its thread panicked"));
         threads.into_iter().map(|thread| thread.join().unwrap_or_else(panicked)).collect()
@@ -68,8 +63,14 @@ pub(super) fn relocate<'a>(cluster: &'a Cluster, who: &Who) -> Installed<'a> {
     Ok(Effect::of("move", &moved?, launch))
 }
 
-fn too_long(node: u32) -> Problem {
-    Problem::new(format!("node {node}"), format!("did not end within {TERM_MAX:?} of SIGTERM"))
+/// Asks the node to end, and waits for it.
+pub(super) fn terminate(cluster: &Cluster, node: u32) -> Outcome {
+    let mut locked = cluster.node(node)?;
+    is_up(locked.runs())?;
+    if locked.terminate(TERM_MAX) {
+        return Ok(());
+    }
+    Err(Problem::new(format!("node {node}"), format!("did not end within {TERM_MAX:?} of SIGTERM")))
 }
 
 fn is_up(runs: bool) -> Outcome {

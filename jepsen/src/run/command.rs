@@ -19,6 +19,7 @@ pub fn of(config: &Config) -> String {
     words.push(target(&config.target));
     let binaries = config.binaries.iter();
     words.extend(binaries.map(|(node, binary)| format!("--talus-of {node}={}", path(binary))));
+    words.extend(config.previous.iter().map(|binary| format!("--previous {}", path(binary))));
     let given = config.settings.iter().map(|(key, value)| quoted(&format!("{key}={value}")));
     words.extend(given.map(|setting| format!("--set {setting}")));
     if config.liveness {

@@ -62,6 +62,8 @@ pub struct Config {
     pub target: Target,
     /// Nodes that run another binary of Talus.
     pub binaries: Vec<(u32, PathBuf)>,
+    /// The binary that nodes begin as, if a fault upgrades them.
+    pub previous: Option<PathBuf>,
     /// Operations a second and client.
     pub rate: f64,
     /// Clients a node.
@@ -110,6 +112,9 @@ impl Config {
         if let Some((node, _)) = self.binaries.iter().find(|(node, _)| !is_of_talus(node)) {
             return Err(format!("there is no node {node} of Talus to run another binary"));
         }
+        if let Some(previous) = self.previous.as_ref().filter(|path| !path.is_file()) {
+            return Err(format!("there is no file {}", previous.display()));
+        }
         if self.nodes == 0 || self.concurrency == 0 || self.rate.is_nan() || self.rate <= 0.0 {
             return Err("nodes, concurrency and rate must be more than nothing".to_owned());
         }
@@ -148,17 +153,23 @@ impl Config {
         // What comes last counts: what a fault needs, and above all what was asked for.
         let settings = usual.chain(needs.settings.clone()).chain(self.settings.iter().cloned());
         let settings: BTreeMap<String, String> = settings.collect();
+        let previous = self.previous.iter().filter(|_| self.is_talus() && self.has("upgrade"));
+        let previous = previous.flat_map(|path| (1..=self.nodes).map(|node| (node, path.clone())));
         Options {
             nodes: self.nodes,
             mode: self.mode,
             target: self.target.clone(),
-            binaries: self.binaries.clone(),
+            binaries: previous.chain(self.binaries.clone()).collect(),
             dir: self.nodes_dir(),
             settings: settings.into_iter().collect(),
             disk: needs.disk(),
             clock: needs.clock(),
             env: self.env.clone(),
         }
+    }
+
+    fn has(&self, fault: &str) -> bool {
+        self.nemeses.iter().any(|name| name == fault)
     }
 
     /// Where the nodes' data and logs are.
@@ -192,12 +203,11 @@ impl Config {
 
     /// What must have happened for the run to prove anything.
     pub fn expected(&self, roles: &[Sample]) -> coverage::Expected {
-        let snapshots = self.nemeses.iter().any(|name| name == "snapshot");
         coverage::Expected {
             nodes: self.nodes,
             faults: self.nemeses.clone(),
             // Of fewer nodes none can be away for long enough.
-            installs: snapshots && self.nodes > 2,
+            installs: self.has("snapshot") && self.nodes > 2,
             roles: self.is_talus().then(|| roles.to_vec()),
             operations_min: (self.seconds / 4).max(1),
         }
@@ -254,6 +264,16 @@ mod tests {
         assert!(command::of(&config).contains(" --talus-of 2=/bin/false "));
         config.nodes = 1;
         assert!(config.possible().unwrap_err().contains("no node 2"));
+    }
+
+    #[test]
+    fn nodes_begin_as_the_previous_binary_only_where_they_are_upgraded() {
+        let (target, previous) = (Target::Talus("/bin/true".into()), PathBuf::from("/bin/false"));
+        let mut config = Config { target, previous: Some(previous.clone()), ..config() };
+        assert_eq!(config.options().target_of(3), config.target);
+        config.nemeses.push("upgrade".to_owned());
+        assert_eq!(config.options().target_of(3), Target::Talus(previous));
+        assert!(command::of(&config).contains(" --previous /bin/false "));
     }
 
     #[test]

@@ -153,6 +153,10 @@ pub const FULL: &[Job] = &[
     job("append", &["client-reset", "client-cut", "transfer"], 3, 60),
     job("register", &["client-reset", "client-cut"], 3, 45),
     job("blocking", &["client-reset", "client-cut"], 3, 45),
+    live("append", &["upgrade"], 3, 45),
+    job("set", &["upgrade", "partition", "kill"], 5, 90),
+    live("append", &["replace"], 3, 30),
+    job("set", &["replace", "kill"], 5, 60),
 ];
 
 /// Systems of which it is known how they fare, and which checker finds fault with them: a harness
@@ -394,6 +398,7 @@ pub(super) mod tests {
             mode: Mode::Loopback,
             target: Target::Sentinel,
             binaries: Vec::new(),
+            previous: None,
             rate: 1.0,
             concurrency: 1,
             liveness: false,

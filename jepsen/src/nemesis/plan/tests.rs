@@ -149,12 +149,17 @@ fn of_what_is_costly_each_kind_has_its_turn_and_the_worst_the_first() {
 }
 
 #[test]
-fn nothing_makes_a_majority_of_the_clock_that_is_ahead() {
-    for (_, plan) in plans(false) {
-        let of = |name| plan.steps.iter().filter(move |step| step.fault.name() == name);
-        for ahead in of("clock-ahead") {
-            let is_apart = |step: &Step| step.end + REST <= ahead.start || step.start >= ahead.end;
-            assert!(of("clock").chain(of("member")).all(is_apart), "{ahead:?}");
+fn nothing_makes_a_majority_of_the_clock_that_is_ahead_or_lets_the_level_rise_early() {
+    let pairs: [(&str, &[&str]); 2] = [
+        ("clock-ahead", &["clock", "member", "replace"]),
+        ("upgrade", &["member", "replace", "wipe", "torn-tail"]),
+    ];
+    for ((_, plan), (name, others)) in plans(false).flat_map(|it| pairs.map(|of| (it.clone(), of)))
+    {
+        for one in plan.steps.iter().filter(|step| step.fault.name() == name) {
+            let is_apart = |step: &Step| step.end + REST <= one.start || step.start >= one.end;
+            let mut others = plan.steps.iter().filter(|step| others.contains(&step.fault.name()));
+            assert!(others.all(is_apart), "{one:?}");
         }
     }
 }
@@ -184,7 +189,8 @@ fn liveness_never_takes_a_majority() {
                     let others = plan.steps.iter().filter(|other| *other != step);
                     let mut others = others.map(|other| (other.start, other.end));
                     assert!(others.all(|(start, end)| end <= step.start || start >= step.end));
-                    assert!(["member", "transfer"].contains(&step.fault.name()), "{step:?}");
+                    let alone = ["member", "transfer", "upgrade", "replace"];
+                    assert!(alone.contains(&step.fault.name()), "{step:?}");
                 }
             }
         }
