@@ -39,7 +39,7 @@ mod sampler;
 pub mod server;
 mod socket;
 mod target;
-mod tool;
+pub(crate) mod tool;
 pub mod trace;
 pub mod wal;
 

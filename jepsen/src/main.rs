@@ -12,7 +12,7 @@ use jepsen::nemesis;
 use jepsen::report::tabulate::Runs;
 use jepsen::report::{self, Summary};
 use jepsen::run::again::{self, Known};
-use jepsen::run::{self, Config, account, command, mutants, soak, stop, suite};
+use jepsen::run::{self, Config, Tls, account, command, mutants, soak, stop, suite};
 use jepsen::tell;
 use jepsen::workload::{ROWS, Row};
 use std::ops::RangeInclusive;
@@ -97,6 +97,9 @@ struct Common {
     /// The binary that nodes begin as in runs with the fault upgrade
     #[arg(long, value_name = "PATH")]
     previous: Option<PathBuf>,
+    /// Nodes speak TLS with each other; what they need is made for each run
+    #[arg(long, value_enum)]
+    tls: Option<Tls>,
     /// Faults leave a majority whole, and service must go on
     #[arg(long)]
     liveness: bool,
@@ -292,6 +295,7 @@ impl Common {
             target,
             binaries: self.binaries.clone(),
             previous: self.previous.as_deref().map(whole).transpose()?,
+            tls: self.tls,
             rate: self.rate.unwrap_or(rate),
             concurrency: self.concurrency,
             liveness: self.liveness,

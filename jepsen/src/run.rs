@@ -21,6 +21,7 @@ pub mod soak;
 mod stage;
 pub mod stop;
 pub mod suite;
+mod tls;
 
 #[cfg(test)]
 mod tests;
@@ -41,6 +42,7 @@ use std::io::{self, BufWriter};
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
+pub use tls::Tls;
 
 /// How long a checker may think.
 pub const PATIENCE: Duration = Duration::from_secs(60);
@@ -164,6 +166,9 @@ fn play(
 ) -> Result<Remains, Failure> {
     fs::create_dir_all(&config.dir)?;
     let file = File::create(config.dir.join("history.jsonl"))?;
+    if let Some(tls) = config.tls {
+        tls.prepare(&config.target, &config.nodes_dir()).map_err(Failure::Cluster)?;
+    }
     let cluster = Cluster::start(config.options()).map_err(Failure::Cluster)?;
     clock.lap("setup");
     let began = Instant::now();

@@ -20,6 +20,7 @@ pub fn of(config: &Config) -> String {
     let binaries = config.binaries.iter();
     words.extend(binaries.map(|(node, binary)| format!("--talus-of {node}={}", path(binary))));
     words.extend(config.previous.iter().map(|binary| format!("--previous {}", path(binary))));
+    words.extend(config.tls.map(|tls| format!("--tls {}", tls.name())));
     let given = config.settings.iter().map(|(key, value)| quoted(&format!("{key}={value}")));
     words.extend(given.map(|setting| format!("--set {setting}")));
     if config.liveness {

@@ -1,5 +1,6 @@
 //! What a run shall be, and what of it is possible here.
 
+use super::Tls;
 use crate::check::coverage;
 use crate::client::seat::Service;
 use crate::cluster::{Mode, Options, Problem, Sample, Target};
@@ -64,6 +65,8 @@ pub struct Config {
     pub binaries: Vec<(u32, PathBuf)>,
     /// The binary that nodes begin as, if a fault upgrades them.
     pub previous: Option<PathBuf>,
+    /// Whether nodes speak TLS with each other, and by what they know each other.
+    pub tls: Option<Tls>,
     /// Operations a second and client.
     pub rate: f64,
     /// Clients a node.
@@ -105,8 +108,8 @@ impl Config {
         if self.target == Target::Etcd && !self.workload.on_etcd {
             return Err(format!("{} cannot be run against etcd", self.workload.name));
         }
-        if !self.is_talus() && !self.settings.is_empty() {
-            return Err("settings can only be given to Talus".to_owned());
+        if !self.is_talus() && (!self.settings.is_empty() || self.tls.is_some()) {
+            return Err("settings and TLS can only be given to Talus".to_owned());
         }
         let is_of_talus = |node: &u32| self.is_talus() && (1..=self.nodes).contains(node);
         if let Some((node, _)) = self.binaries.iter().find(|(node, _)| !is_of_talus(node)) {
@@ -150,6 +153,7 @@ impl Config {
     pub fn options(&self) -> Options {
         let needs = nemesis::requires(&self.nemeses);
         let usual = SETTINGS.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+        let usual = usual.chain(self.tls.iter().flat_map(|tls| tls.settings(&self.nodes_dir())));
         // What comes last counts: what a fault needs, and above all what was asked for.
         let settings = usual.chain(needs.settings.clone()).chain(self.settings.iter().cloned());
         let settings: BTreeMap<String, String> = settings.collect();

@@ -1,6 +1,6 @@
 //! Runs one after another or side by side, and one table at the end.
 
-use super::{Config, Failure, Outcome, account, run};
+use super::{Config, Failure, Outcome, Tls, account, run};
 use crate::check::{Finding, Verdict};
 use crate::cluster::Target;
 use crate::tell;
@@ -23,6 +23,8 @@ pub struct Job {
     pub seconds: u64,
     /// Whether a majority stays whole, so that service must go on.
     pub live: bool,
+    /// Whether nodes speak TLS with each other.
+    pub tls: Option<Tls>,
 }
 
 pub(super) const fn job(
@@ -31,7 +33,13 @@ pub(super) const fn job(
     nodes: u32,
     seconds: u64,
 ) -> Job {
-    Job { workload, nemeses, nodes, seconds, live: false }
+    Job { workload, nemeses, nodes, seconds, live: false, tls: None }
+}
+
+impl Job {
+    const fn with(self, tls: Tls) -> Self {
+        Self { tls: Some(tls), ..self }
+    }
 }
 
 /// A job of which a majority stays whole.
@@ -157,6 +165,8 @@ pub const FULL: &[Job] = &[
     job("set", &["upgrade", "partition", "kill"], 5, 90),
     live("append", &["replace"], 3, 30),
     job("set", &["replace", "kill"], 5, 60),
+    job("append", &["partition", "kill", "member"], 5, 60).with(Tls::Certificate),
+    job("set", &["snapshot", "move", "loss"], 3, 60).with(Tls::Secret),
 ];
 
 /// Systems of which it is known how they fare, and which checker finds fault with them: a harness
@@ -174,6 +184,8 @@ pub fn control(base: &Config, stop: &AtomicBool) -> Verdict {
         let config = Config {
             target: target.clone(),
             binaries: Vec::new(),
+            settings: Vec::new(),
+            tls: None,
             ..configure(&base, job, number)
         };
         match config.possible() {
@@ -251,11 +263,12 @@ pub(super) fn titled(config: &Config) -> String {
 
 /// The faults for people.
 fn named(config: &Config) -> String {
-    match (config.nemeses.is_empty(), config.liveness) {
+    let faults = match (config.nemeses.is_empty(), config.liveness) {
         (true, _) => "none".to_owned(),
         (false, true) => format!("{} (majority whole)", config.nemeses.join(", ")),
         (false, false) => config.nemeses.join(", "),
-    }
+    };
+    faults + if config.tls.is_some() { " (TLS)" } else { "" }
 }
 
 /// The faults that were carried out, and which were not although they were asked for.
@@ -297,6 +310,7 @@ pub fn configure(base: &Config, job: &Job, number: usize) -> Config {
         nodes: job.nodes,
         seconds: job.seconds,
         liveness: base.liveness || job.live,
+        tls: job.tls.or(base.tls),
         seed: base.seed.wrapping_add(number as u64),
         dir: base.dir.join(format!("{number:02}-{name}")),
         ..base.clone()
@@ -399,6 +413,7 @@ pub(super) mod tests {
             target: Target::Sentinel,
             binaries: Vec::new(),
             previous: None,
+            tls: None,
             rate: 1.0,
             concurrency: 1,
             liveness: false,
