@@ -141,6 +141,12 @@ impl Case {
         self.figures.insert(name.to_owned(), value.into());
     }
 
+    /// Adds to a figure.
+    fn count(&mut self, name: &str, more: usize) {
+        let before = self.figures.get(name).and_then(Json::as_u64).unwrap_or(0);
+        self.figure(name, before + more as u64);
+    }
+
     fn close(self) -> Finding {
         let verdict = match (self.anomalies.is_empty(), self.doubts.is_empty()) {
             (false, _) => Verdict::Invalid,

@@ -43,7 +43,7 @@ pub(crate) mod tool;
 pub mod trace;
 pub mod wal;
 
-pub use sampler::{Role, Sample};
+pub use sampler::{Role, Sample, Samples};
 
 use crate::check::crashes;
 use crate::client::IMPOSSIBLE;
@@ -53,6 +53,8 @@ use node::Node;
 use sampler::Sampler;
 use target::Site;
 
+/// The shard that every cluster has, and that is meant where a server names none.
+pub const FIRST_SHARD: u32 = 0;
 const START_MAX: Duration = Duration::from_secs(60);
 /// How long a node may take to end when it is asked to.
 pub const TERM_MAX: Duration = Duration::from_secs(20);
@@ -263,14 +265,14 @@ impl Cluster {
         (self.network.address(node), self.shared.options.target.http_port()).into()
     }
 
-    /// Who leads, as the nodes say; it may have changed by now.
+    /// Who leads the first shard, as the nodes say; it may have changed by now.
     pub fn leader(&self) -> Option<u32> {
-        self.sampler.as_ref()?.leader()
+        self.sampler.as_ref()?.leader(FIRST_SHARD)
     }
 
     /// Who led, as each node said ten times a second, with times since `began`.
-    pub fn roles(&self, began: Instant) -> Vec<Sample> {
-        self.sampler.as_ref().map_or_else(Vec::new, |sampler| sampler.samples(began))
+    pub fn roles(&self, began: Instant) -> Samples {
+        self.sampler.as_ref().map_or_else(Samples::new, |sampler| sampler.samples(began))
     }
 
     /// What each node has said, over all its starts, and how those ended that have.

@@ -28,7 +28,7 @@ mod tests;
 
 use crate::check::{Finding, Verdict, availability, coverage, crashes};
 use crate::cluster::server::Identity;
-use crate::cluster::{Cluster, Problem, Sample};
+use crate::cluster::{Cluster, FIRST_SHARD, Problem, Samples};
 use crate::history::{History, Recorder};
 use crate::nemesis::Plan;
 use crate::report::tally::Figures;
@@ -153,7 +153,7 @@ impl Clock {
 struct Remains {
     history: History,
     logs: Vec<(u32, String)>,
-    roles: Vec<Sample>,
+    roles: Samples,
     /// What is to be said of the phases.
     findings: Vec<Finding>,
 }
@@ -197,7 +197,7 @@ fn judge(config: &Config, ran: &Remains) -> Vec<Finding> {
 /// Writes the report, and throws away what nobody will look at.
 fn conclude(config: &Config, ran: &Remains, summary: &mut Summary) -> Result<Outcome, Failure> {
     ran.history.write_edn(&mut BufWriter::new(File::create(config.dir.join("history.edn"))?))?;
-    let figures = report::write(&config.dir, &ran.history, &ran.roles, summary)?;
+    let figures = report::write(&config.dir, &ran.history, &ran.roles[&FIRST_SHARD], summary)?;
     if summary.verdict == Verdict::Valid {
         let _ = fs::remove_dir_all(config.nodes_dir());
     }

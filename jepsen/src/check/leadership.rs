@@ -24,7 +24,7 @@ const REST_NS: u64 = 3_000_000_000;
 /// They make members anew, and those have no vote at first.
 const CHANGE_MEMBERS: &[&str] = &["member", "replace", "wipe", "torn-tail"];
 
-/// Looks at who led in a cluster of so many nodes.
+/// Looks at who led one shard in a cluster of so many nodes.
 pub(super) fn check(history: &History, samples: &[Sample], nodes: u32, case: &mut Case) {
     let roles = Roles::of(samples);
     let mut terms: Vec<u64> =
@@ -34,7 +34,7 @@ pub(super) fn check(history: &History, samples: &[Sample], nodes: u32, case: &mu
     if terms.is_empty() {
         case.doubt("nobody was elected");
     }
-    case.figure("elections", terms.len());
+    case.count("elections", terms.len());
     moved(history, &roles, nodes, case);
     answered(&history.operations(), &roles, nodes, case);
 }
@@ -82,7 +82,7 @@ fn moved(history: &History, roles: &Roles<'_>, nodes: u32, case: &mut Case) {
             "node {node} led term {term} at {index}, and nobody was elected after it"
         ));
     }
-    case.figure("leaders_deposed", deposed.len());
+    case.count("leaders_deposed", deposed.len());
 }
 
 /// Where a fault began that must have ended a leadership, and which.
@@ -126,7 +126,7 @@ fn deposes(fault: &Fault<'_>, leader: u32, nodes: u32) -> bool {
 }
 
 fn answered(operations: &[Operation<'_>], roles: &Roles<'_>, nodes: u32, case: &mut Case) {
-    let (mut leader, mut others) = (0_u64, 0_u64);
+    let (mut leader, mut others) = (0, 0);
     for operation in operations {
         let Some(done) = operation.done() else { continue };
         let said = operation.invoked.node.and_then(|node| roles.at(node, done.time));
@@ -142,8 +142,8 @@ fn answered(operations: &[Operation<'_>], roles: &Roles<'_>, nodes: u32, case: &
     if others == 0 && nodes > 1 {
         case.doubt("nobody but leaders gave an ok answer");
     }
-    case.figure("ok_by_leaders", leader);
-    case.figure("ok_by_others", others);
+    case.count("ok_by_leaders", leader);
+    case.count("ok_by_others", others);
 }
 
 #[cfg(test)]

@@ -90,10 +90,7 @@ impl Cluster {
         if let Some(node) = all.iter().find(|node| !self.is_ready(**node, &agent)) {
             return Err(self.blame(*node, "is not ready"));
         }
-        match self.sampler.as_ref().map_or(1, Sampler::leaders) {
-            1 => Ok(()),
-            leaders => Err(Problem::new("leaders", format!("{leaders} nodes say that they lead"))),
-        }
+        self.sampler.as_ref().map_or(Ok(()), Sampler::expect_leaders)
     }
 
     /// Starts the node if it is down, from nothing if it refuses to start or was removed.

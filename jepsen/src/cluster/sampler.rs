@@ -1,4 +1,4 @@
-//! Who leads, as each node says, ten times a second.
+//! Who leads each shard, as each node says, ten times a second.
 //!
 //! Each node has a thread of its own, so that one that does not answer hides no other.
 
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use serde::Serialize;
 
 use super::target::Standing;
-use super::{Problem, Shared, http};
+use super::{FIRST_SHARD, Problem, Shared, http};
 use crate::cluster::network::Network;
 
 const PERIOD: Duration = Duration::from_millis(100);
@@ -53,6 +53,12 @@ pub struct Sample {
     pub leader: Option<u32>,
 }
 
+/// What was said of each shard. The first is always among them.
+pub type Samples = BTreeMap<u32, Vec<Sample>>;
+
+type Shards = BTreeMap<u32, Seen>;
+
+/// Of one shard.
 #[derive(Debug, Default)]
 struct Seen {
     samples: Vec<(Instant, Sample)>,
@@ -65,7 +71,7 @@ struct Seen {
 /// The threads that ask.
 #[derive(Debug)]
 pub struct Sampler {
-    seen: Arc<Mutex<Seen>>,
+    seen: Arc<Mutex<Shards>>,
     stop: Arc<AtomicBool>,
     threads: Vec<JoinHandle<()>>,
 }
@@ -77,7 +83,8 @@ impl Sampler {
         network: &Arc<Network>,
         nodes: u32,
     ) -> Result<Self, Problem> {
-        let (seen, stop) = (Arc::new(Mutex::default()), Arc::new(AtomicBool::new(false)));
+        let seen = Mutex::new(Shards::from([(FIRST_SHARD, Seen::default())]));
+        let (seen, stop) = (Arc::new(seen), Arc::new(AtomicBool::new(false)));
         let mut sampler = Self { seen, stop, threads: Vec::new() };
         for node in 1..=nodes {
             let (seen, stop) = (Arc::clone(&sampler.seen), Arc::clone(&sampler.stop));
@@ -95,26 +102,28 @@ impl Sampler {
         Ok(sampler)
     }
 
-    /// Who leads: of those who say so, the one of the newest term.
-    pub fn leader(&self) -> Option<u32> {
-        let seen = lock(&self.seen);
-        let now = Instant::now();
-        let leads = seen.last.iter().filter(|(_, (at, it))| it.leads && now - *at < FRESH);
-        leads.max_by_key(|(_, (at, it))| (it.term, *at)).map(|(node, _)| *node)
+    /// Who leads a shard: of those who say so, the one of the newest term.
+    pub fn leader(&self, shard: u32) -> Option<u32> {
+        lock(&self.seen).get(&shard)?.leading().max().map(|(.., node)| node)
     }
 
-    /// How many say that they lead.
-    pub fn leaders(&self) -> usize {
-        let now = Instant::now();
-        let seen = lock(&self.seen);
-        seen.last.values().filter(|(at, it)| it.leads && now - *at < FRESH).count()
+    /// Fails unless of each shard one node says that it leads.
+    pub fn expect_leaders(&self) -> Result<(), Problem> {
+        lock(&self.seen).iter().try_for_each(|(shard, seen)| match seen.leading().count() {
+            1 => Ok(()),
+            count => Err(Problem::new(format!("shard {shard}"), format!("{count} nodes lead"))),
+        })
     }
 
     /// Everything that was said, with times since `began`.
-    pub fn samples(&self, began: Instant) -> Vec<Sample> {
+    pub fn samples(&self, began: Instant) -> Samples {
         let since = |at: Instant| at.saturating_duration_since(began).as_nanos() as u64;
-        let seen = lock(&self.seen);
-        seen.samples.iter().map(|(at, it)| Sample { time: since(*at), ..*it }).collect()
+        let timed = |(at, it): &(Instant, Sample)| Sample { time: since(*at), ..*it };
+        let shards = lock(&self.seen);
+        shards
+            .iter()
+            .map(|(shard, seen)| (*shard, seen.samples.iter().map(timed).collect()))
+            .collect()
     }
 }
 
@@ -125,17 +134,29 @@ impl Drop for Sampler {
     }
 }
 
-fn watch(shared: &Shared, node: u32, address: Ipv4Addr, seen: &Mutex<Seen>, stop: &AtomicBool) {
+fn watch(shared: &Shared, node: u32, address: Ipv4Addr, seen: &Mutex<Shards>, stop: &AtomicBool) {
     let agent = http::agent(PATIENCE);
     while !stop.load(Ordering::Relaxed) {
         let begun = Instant::now();
-        let standing = shared.options.target.standing(&agent, address);
-        lock(seen).note(node, standing);
+        let standings = shared.options.target.standings(&agent, address);
+        note(&mut lock(seen), node, &standings);
         std::thread::sleep(PERIOD.saturating_sub(begun.elapsed()));
     }
 }
 
+/// A node is down in the shards of which it says nothing.
+fn note(shards: &mut Shards, node: u32, standings: &BTreeMap<u32, Standing>) {
+    standings.keys().for_each(|shard| _ = shards.entry(*shard).or_default());
+    shards.iter_mut().for_each(|(shard, seen)| seen.note(node, standings.get(shard).copied()));
+}
+
 impl Seen {
+    /// Who has said lately that it leads, with its term and when.
+    fn leading(&self) -> impl Iterator<Item = (u64, Instant, u32)> {
+        let leading = self.last.iter().filter(|(_, (at, it))| it.leads && at.elapsed() < FRESH);
+        leading.map(|(node, (at, it))| (it.term, *at, *node))
+    }
+
     fn note(&mut self, node: u32, standing: Option<Standing>) {
         let now = Instant::now();
         let role = role(standing);
@@ -169,13 +190,23 @@ fn role(standing: Option<Standing>) -> Role {
     }
 }
 
-fn lock(seen: &Mutex<Seen>) -> MutexGuard<'_, Seen> {
+fn lock(seen: &Mutex<Shards>) -> MutexGuard<'_, Shards> {
     seen.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_shard_has_its_own_leader_and_terms() {
+        let mut shards = Shards::new();
+        let says = |leads, term| Standing { leads, has_leader: true, votes: true, term };
+        note(&mut shards, 1, &[(0, says(true, 3)), (5, says(false, 9))].into());
+        note(&mut shards, 2, &[(0, says(false, 3)), (5, says(true, 9))].into());
+        let leaders = |shard| Vec::from_iter(shards[&shard].leading().map(|(.., node)| node));
+        assert_eq!([0, 5].map(leaders), [[1], [2]]);
+    }
 
     #[test]
     fn who_has_no_vote_is_a_learner_whether_it_knows_a_leader_or_not() {

@@ -10,7 +10,7 @@ use super::effect::{Effect, Outcome, Until, leader};
 use super::fault::Cost;
 use crate::client::encode;
 use crate::cluster::http::Request;
-use crate::cluster::{Cluster, Problem, Role};
+use crate::cluster::{Cluster, Problem, Role, Sample};
 
 const PAUSE: Duration = Duration::from_millis(200);
 /// So long a node may be out of reach: it is asked within some 700 ms, and may wait for a processor.
@@ -56,17 +56,18 @@ fn watch(cluster: &Cluster, cost: Cost, begun: Instant, until: &Until<'_>) -> Ou
             }
             Some(_) => {}
         }
-        if let [old, .., new] = terms(cluster, begun)[..] {
-            return suffers(format!("the leader of term {old} was followed by that of {new}"));
+        for samples in cluster.roles(begun).values() {
+            if let [old, .., new] = terms(samples)[..] {
+                return suffers(format!("the leader of term {old} was followed by that of {new}"));
+            }
         }
     }
     Ok(())
 }
 
-/// The terms in which somebody has led since.
-fn terms(cluster: &Cluster, begun: Instant) -> Vec<u64> {
-    let said = cluster.roles(begun).into_iter();
-    let led = said.filter(|sample| sample.time > 0 && sample.role == Role::Leader);
+/// The terms in which somebody has led a shard, after the time from which samples count.
+fn terms(samples: &[Sample]) -> Vec<u64> {
+    let led = samples.iter().filter(|sample| sample.time > 0 && sample.role == Role::Leader);
     let mut terms: Vec<u64> = led.map(|sample| sample.term).collect();
     terms.sort_unstable();
     terms.dedup();

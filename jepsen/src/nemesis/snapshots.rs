@@ -3,6 +3,7 @@
 //! A node needs a snapshot when the log behind it is gone, which takes much more writing than clients
 //! of a short run do.
 
+use std::fs::{read_dir, read_to_string};
 use std::time::{Duration, Instant};
 
 use super::ballast;
@@ -105,10 +106,11 @@ fn outrun(cluster: &Cluster, node: u32, needed: &mut Option<f64>) -> Outcome {
 /// Whether a snapshot is arriving: files of it are there from the first byte to the last.
 fn is_receiving(cluster: &Cluster, node: u32) -> Result<bool, Problem> {
     let data = cluster.node(node)?.data();
-    let life = std::fs::read_to_string(data.join("CURRENT")).unwrap_or_default();
-    let incoming = data.join(format!("life-{}/shard-0/incoming", life.trim()));
-    let incoming = std::fs::read_dir(incoming);
-    Ok(incoming.is_ok_and(|mut entries| entries.next().is_some()))
+    let life = read_to_string(data.join("CURRENT")).unwrap_or_default();
+    let shards =
+        read_dir(data.join(format!("life-{}", life.trim()))).into_iter().flatten().flatten();
+    let mut incoming = shards.flat_map(|shard| read_dir(shard.path().join("incoming")));
+    Ok(incoming.any(|mut entries| entries.next().is_some()))
 }
 
 fn wait_for(

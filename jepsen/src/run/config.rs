@@ -3,7 +3,7 @@
 use super::Tls;
 use crate::check::coverage;
 use crate::client::seat::Service;
-use crate::cluster::{Mode, Options, Problem, Sample, Target};
+use crate::cluster::{Mode, Options, Problem, Samples, Target};
 use crate::nemesis::{self, Plan};
 use crate::workload::Row;
 use std::collections::BTreeMap;
@@ -206,13 +206,13 @@ impl Config {
     }
 
     /// What must have happened for the run to prove anything.
-    pub fn expected(&self, roles: &[Sample]) -> coverage::Expected {
+    pub fn expected(&self, roles: &Samples) -> coverage::Expected {
         coverage::Expected {
             nodes: self.nodes,
             faults: self.nemeses.clone(),
             // Of fewer nodes none can be away for long enough.
             installs: self.has("snapshot") && self.nodes > 2,
-            roles: self.is_talus().then(|| roles.to_vec()),
+            roles: if self.is_talus() { roles.clone() } else { Samples::new() },
             operations_min: (self.seconds / 4).max(1),
         }
     }

@@ -6,6 +6,7 @@ use super::values::list;
 use super::{Invocation, Performed, Workload};
 use crate::client::Trouble;
 use crate::client::seat::Seat;
+use crate::cluster::FIRST_SHARD;
 use crate::cluster::http::{self, Request};
 use crate::history::Value;
 use rand::RngExt;
@@ -61,7 +62,7 @@ pub fn final_digest() -> Invocation {
 
 /// Asks for the digests of all replicas; `complete` if none may be missing.
 ///
-/// Only the leader gives them, so every node is asked until one does.
+/// An earlier version gives them only at the leader, so every node is asked until one does.
 pub fn digest(seat: &Seat<'_>, complete: bool) -> Result<Value, Trouble> {
     let agent = http::agent(PATIENCE);
     let mut refused = "there are no nodes".to_owned();
@@ -75,9 +76,17 @@ pub fn digest(seat: &Seat<'_>, complete: bool) -> Result<Value, Trouble> {
     Err(Trouble::Refused(refused))
 }
 
+/// Of an answer for one shard, or a list of such.
 fn digests(text: &str, complete: bool) -> Result<Value, Trouble> {
-    let view: serde_json::Value = serde_json::from_str(text)
+    let answer: serde_json::Value = serde_json::from_str(text)
         .map_err(|error| Trouble::Impossible(format!("{error} in {text:?}")))?;
+    let views = answer.as_array().map_or(std::slice::from_ref(&answer), Vec::as_slice);
+    let shards: Result<Vec<_>, _> = views.iter().map(|view| of_shard(view, complete)).collect();
+    Ok(Value::List(shards?.concat()))
+}
+
+fn of_shard(view: &serde_json::Value, complete: bool) -> Result<Vec<Value>, Trouble> {
+    let shard = view["shard"].as_i64().unwrap_or(FIRST_SHARD.into());
     let strange = || Trouble::Impossible(format!("{view} as digests"));
     let index = view["index"].as_i64().ok_or_else(strange)?;
     let mut digests = Vec::new();
@@ -88,6 +97,7 @@ fn digests(text: &str, complete: bool) -> Result<Value, Trouble> {
                 Value::Int(member),
                 Value::Int(index),
                 Value::Text(digest.to_owned()),
+                Value::Int(shard),
             ])),
             None if complete => {
                 return Err(Trouble::Refused(format!("no digest of {member}: {replica}")));
@@ -95,5 +105,5 @@ fn digests(text: &str, complete: bool) -> Result<Value, Trouble> {
             None => {}
         }
     }
-    Ok(Value::List(digests))
+    Ok(digests)
 }

@@ -38,7 +38,7 @@ pub(super) fn expected_elections() -> coverage::Expected {
         leader: Some(1),
     };
     let roles = (0..100).flat_map(|tenth| (1..=NODES).map(move |node| said(tenth, node)));
-    coverage::Expected { faults: Vec::new(), roles: Some(roles.collect()), ..expected() }
+    coverage::Expected { faults: Vec::new(), roles: [(0, roles.collect())].into(), ..expected() }
 }
 
 macro_rules! golden {
@@ -116,10 +116,12 @@ pub(super) const HISTORIES: &[(&str, &str)] = golden! {
     "digests-invalid-diverged-by-local-clock-expiry.edn"
     "digests-invalid-diverged-by-skip-one-apply.edn"
     "digests-invalid-diverged-by-snapshot-without-deadlines.edn"
+    "digests-invalid-diverged-in-the-second-shard.edn"
     "digests-invalid-diverged-over-time.edn"
     "digests-invalid-diverged.edn"
     "digests-unknown-nothing-to-compare.edn"
     "digests-valid-laggard-at-another-index.edn"
+    "digests-valid-two-shards-at-one-index.edn"
     "elections-unknown-leader-killed-and-no-other-followed.edn"
     "elections-valid-follower-killed.edn"
     "elections-valid-leader-not-carried-out.edn"
