@@ -32,9 +32,9 @@ const REMOVE: &str = r#"
     [ "$2" = now ] || cat >/dev/null
     kill_all() {
         found=
-        for each in /proc/[0-9]*; do
-            grep -qsz "^JEPSEN_RUN=$1$" "$each/environ" || continue
-            # One that has ended and only waits for its parent has no environment.
+        # One that has ended and only waits for its parent has no environment.
+        for each in $(grep -lsz "^JEPSEN_RUN=$1$" /proc/[0-9]*/environ); do
+            each=${each%/environ}
             found=yes; kill -9 "${each#/proc/}" 2>/dev/null
         done
         [ -n "$found" ]

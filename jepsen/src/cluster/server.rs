@@ -3,9 +3,12 @@
 //! A version is that of many builds, so the binary's own digest tells them apart: the first digits of
 //! what `sha256sum` says of the file.
 
+use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::{Mutex, PoisonError};
+use std::time::SystemTime;
 
 use serde::Serialize;
 
@@ -52,14 +55,14 @@ impl Target {
         matches!(self, Self::Talus(_))
     }
 
-    /// Which program it is; it may be another tomorrow.
+    /// Which program it is. A file is read once, and again if somebody has built it anew.
     pub fn identity(&self) -> Identity {
+        type File = (PathBuf, Option<SystemTime>);
+        static KNOWN: Mutex<BTreeMap<File, Identity>> = Mutex::new(BTreeMap::new());
         let Some(program) = self.program() else { return Identity::default() };
-        let version = said(Command::new(&program).arg("--version"));
-        let digest = said(tool::command("sha256sum").arg("--").arg(&program));
-        // Before the digest of a file whose name has to be escaped there is a backslash.
-        let digits = digest.trim_start_matches('\\').chars().take(DIGITS);
-        Identity { version, binary: digits.collect() }
+        let modified = program.metadata().and_then(|it| it.modified()).ok();
+        let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
+        known.entry((program, modified)).or_insert_with_key(|(it, _)| identify(it)).clone()
     }
 
     /// Why it would not start with these settings.
@@ -76,6 +79,14 @@ impl Target {
             Self::Etcd => tool::find("etcd"),
         }
     }
+}
+
+fn identify(program: &Path) -> Identity {
+    let version = said(Command::new(program).arg("--version"));
+    let digest = said(tool::command("sha256sum").arg("--").arg(program));
+    // Before the digest of a file whose name has to be escaped there is a backslash.
+    let digits = digest.trim_start_matches('\\').chars().take(DIGITS);
+    Identity { version, binary: digits.collect() }
 }
 
 /// The first line that a command says; nothing if it fails.
