@@ -44,7 +44,7 @@ pub mod model;
 pub mod queue;
 pub mod selftest;
 pub mod set;
-mod shape;
+pub(crate) mod shape;
 pub mod ttl;
 
 /// A judgement; of several, the greatest counts.
@@ -59,6 +59,17 @@ pub enum Verdict {
     Invalid,
 }
 
+impl Verdict {
+    /// How it is written.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Valid => "valid",
+            Self::Unknown => "unknown",
+            Self::Invalid => "invalid",
+        }
+    }
+}
+
 /// What one checker found.
 #[derive(Debug, Clone, Serialize)]
 pub struct Finding {
@@ -70,6 +81,13 @@ pub struct Finding {
     pub summary: String,
     /// Figures and the anomalies found, for programs.
     pub details: serde_json::Value,
+}
+
+impl Finding {
+    /// One that has no figures.
+    pub fn new(checker: &'static str, verdict: Verdict, summary: impl Into<String>) -> Self {
+        Self { checker, verdict, summary: summary.into(), details: Json::Null }
+    }
 }
 
 /// One broken promise.

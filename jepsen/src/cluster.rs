@@ -15,9 +15,10 @@ use std::fmt;
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use ureq::Agent;
 
 pub mod admin;
@@ -304,7 +305,7 @@ impl Cluster {
     pub fn node(&self, node: u32) -> Result<MutexGuard<'_, Node>, Problem> {
         let node = (node as usize).checked_sub(1).and_then(|at| self.nodes.get(at));
         let node = node.ok_or_else(|| Problem::new("node", "there is no such node"))?;
-        Ok(node.lock().unwrap_or_else(PoisonError::into_inner))
+        Ok(node.lock())
     }
 
     /// The place for one node more.

@@ -134,7 +134,7 @@ pub fn write(
 ) -> io::Result<Figures> {
     fs::create_dir_all(dir)?;
     let facts = facts::Facts::new(history, roles, summary);
-    let run = format!("{} · {}", verdict(summary.verdict).to_uppercase(), summary.title());
+    let run = format!("{} · {}", summary.verdict.name().to_uppercase(), summary.title());
     let results = results::Results::new(&facts, summary);
     save(dir, "results.json", &results.json().map_err(io::Error::other)?)?;
     save(dir, "latency.svg", &latency::draw(&facts, &run))?;
@@ -142,15 +142,6 @@ pub fn write(
     save(dir, "roles.svg", &roles::draw(&facts, summary.nodes, &run))?;
     save(dir, "timeline.html", &timeline::draw(&facts, summary))?;
     Ok(results.figures())
-}
-
-/// How a verdict is written.
-fn verdict(verdict: Verdict) -> &'static str {
-    match verdict {
-        Verdict::Valid => "valid",
-        Verdict::Unknown => "unknown",
-        Verdict::Invalid => "invalid",
-    }
 }
 
 /// Writes a file under another name first, so that nobody reads half of it.

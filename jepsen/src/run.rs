@@ -109,7 +109,7 @@ pub fn run(asked: &Config, stop: &AtomicBool) -> Result<Outcome, Failure> {
     let ran = play(&config, &plan, stop, &mut clock)?;
     let mut findings = judge(&config, &ran);
     if !skipped.is_empty() {
-        findings.push(stage::finding("skipped", Verdict::Unknown, skipped.join("; ")));
+        findings.push(Finding::new("skipped", Verdict::Unknown, skipped.join("; ")));
     }
     clock.lap("check");
     let mut summary = Summary {

@@ -15,7 +15,7 @@ pub mod register;
 pub mod set;
 pub mod stream;
 pub mod ttl;
-mod values;
+pub(crate) mod values;
 pub mod verify;
 
 #[cfg(test)]
@@ -23,13 +23,13 @@ mod tests;
 
 use crate::check::{Finding, Verdict, bank as check_bank, counter as check_counter, elle};
 use crate::check::{digests, lock as check_lock, queue as check_queue, set as check_set};
-use crate::check::{group, model, ttl as check_ttl, wgl};
+use crate::check::{group, model, shape, ttl as check_ttl, wgl};
 use crate::client::seat::Seat;
 use crate::client::{IMPOSSIBLE, Trouble};
 use crate::history::{History, Value};
+use parking_lot::Mutex;
 use rand::rngs::ChaCha8Rng;
 use serde_json::json;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// An operation to carry out.
@@ -49,7 +49,7 @@ impl Invocation {
 
     /// What it does; an operation of the final phase does the same as the one it is named after.
     pub fn action(&self) -> &'static str {
-        self.f.strip_prefix("final-").unwrap_or(self.f)
+        shape::verb(self.f)
     }
 }
 
@@ -239,7 +239,7 @@ impl Row {
 
     /// The workload that made a history, by its operations; `None` if more than one could have.
     pub fn inferred(history: &History) -> Option<&'static Self> {
-        let did = |f: &str| history.operations().iter().any(|o| action(&o.invoked.f) == f);
+        let did = |f: &str| history.operations().iter().any(|o| o.verb() == f);
         let name = match () {
             () if did("txn") => {
                 if did("digest") && did("set") {
@@ -275,14 +275,10 @@ impl Row {
     }
 }
 
-fn action(f: &str) -> &str {
-    f.strip_prefix("final-").unwrap_or(f)
-}
-
 /// Counter and set both `add`; what a read gives tells them apart.
 fn adder(history: &History) -> Option<&'static str> {
     let operations = history.operations();
-    let reads = operations.iter().filter(|operation| action(&operation.invoked.f) == "read");
+    let reads = operations.iter().filter(|operation| operation.verb() == "read");
     reads.map(|operation| operation.value()).find_map(|value| match value {
         Value::List(_) => Some("set"),
         Value::Int(_) => Some("counter"),
@@ -313,9 +309,4 @@ fn replies(history: &History) -> Finding {
     };
     let shown = &found[..found.len().min(20)];
     Finding { checker: "replies", verdict, summary, details: json!({ "impossible": shown }) }
-}
-
-/// Nothing that is kept behind a lock here can be left half changed by a panic.
-fn held<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -4,15 +4,11 @@
 use proptest::prelude::ProptestConfig;
 
 use crate::history::{Event, History, Kind, Process, Value};
+pub(crate) use crate::workload::values::list;
 
 /// A property is tried on so many random cases; none is kept in a file.
 pub(crate) fn cases(cases: u32) -> ProptestConfig {
     ProptestConfig { cases, failure_persistence: None, ..ProptestConfig::default() }
-}
-
-/// A list of values.
-pub(crate) fn list(values: impl IntoIterator<Item = Value>) -> Value {
-    Value::List(values.into_iter().collect())
 }
 
 /// A history that grows; an event's time is its index.

@@ -42,7 +42,7 @@ impl<'a> Operation<'a> {
 const FINAL: &str = "final-";
 
 /// An operation's name without its phase.
-pub(super) fn verb(f: &str) -> &str {
+pub(crate) fn verb(f: &str) -> &str {
     f.strip_prefix(FINAL).unwrap_or(f)
 }
 

@@ -10,10 +10,11 @@
 use std::collections::HashMap;
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, SocketAddrV4, TcpListener, TcpStream};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Condvar, Mutex};
 use rand::RngExt;
 
 use super::Problem;
@@ -95,12 +96,12 @@ impl Proxies {
 
     /// Connections of this process are the node's from now on.
     pub fn belongs(&self, pid: u32, node: u32) {
-        lock(&self.shared.owners).insert(pid, node);
+        self.shared.owners.lock().insert(pid, node);
     }
 
     /// Makes the network so.
     pub fn apply(&self, conditions: &Conditions) -> Result<(), Problem> {
-        lock(&self.shared.conditions).clone_from(conditions);
+        self.shared.conditions.lock().clone_from(conditions);
         self.shared.changed.notify_all();
         Ok(())
     }
@@ -153,7 +154,7 @@ impl Shared {
         else {
             return 0;
         };
-        let owners = lock(&self.owners).clone();
+        let owners = self.owners.lock().clone();
         let pid = owner_of(peer, own, owners.keys().copied());
         pid.and_then(|pid| owners.get(&pid).copied()).unwrap_or_default()
     }
@@ -181,7 +182,7 @@ impl Shared {
     }
 
     fn lateness(&self, link: Link, bytes: usize) -> Duration {
-        let conditions = lock(&self.conditions);
+        let conditions = self.conditions.lock();
         let chance: f64 = rand::rng().random();
         let delay = conditions.delay.get(&link);
         let delay = delay.map_or(Duration::ZERO, |delay| delay.base + delay.jitter.mul_f64(chance));
@@ -197,10 +198,9 @@ impl Shared {
 
     /// False if the network is gone.
     fn wait_until_open(&self, link: Link) -> bool {
-        let mut conditions = lock(&self.conditions);
+        let mut conditions = self.conditions.lock();
         while conditions.cut.contains(&link) && !self.stop.load(Ordering::Relaxed) {
-            let waited = self.changed.wait_timeout(conditions, TICK);
-            conditions = waited.unwrap_or_else(PoisonError::into_inner).0;
+            self.changed.wait_for(&mut conditions, TICK);
         }
         !self.stop.load(Ordering::Relaxed)
     }
@@ -217,10 +217,6 @@ fn owner_of(
         std::thread::sleep(Duration::from_millis(5) * attempt);
         socket::owner(peer, own, among.clone())
     })
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// What this machine lacks: addresses of the loopback device beside the first.

@@ -15,8 +15,8 @@ use std::fs::File;
 use std::io;
 use std::net::Ipv4Addr;
 use std::os::fd::AsFd;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use super::network::{Conditions, Delay, Link, Way};
@@ -101,13 +101,13 @@ impl Switch {
 
     /// Where other nodes reach it.
     pub fn advertised(&self, node: u32) -> Ipv4Addr {
-        let moves = self.moves.lock().unwrap_or_else(PoisonError::into_inner);
+        let moves = self.moves.lock();
         after_moves(Self::address(node), moves.get(&node).copied().unwrap_or(0))
     }
 
     /// From now on other nodes reach it at a new address, and at no other.
     pub fn relocate(&self, node: u32) -> Result<(), Problem> {
-        let mut moves = self.moves.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut moves = self.moves.lock();
         let count = moves.get(&node).map_or(1, |count| count % u8::MAX + 1);
         let (at, new) = (self.namespace(Some(node)), after_moves(Self::address(node), count));
         tool::run(&format!("ip -n {at} addr replace {new}/16 dev eth0"))?;
@@ -182,7 +182,7 @@ impl Switch {
         to: &BTreeMap<Link, Delay>,
     ) -> Result<(), Problem> {
         let sources: BTreeSet<u32> = from.keys().chain(to.keys()).map(|link| link.0).collect();
-        let mut holders = self.holders.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut holders = self.holders.lock();
         for source in sources {
             let delays: BTreeMap<Ipv4Addr, Delay> = to
                 .iter()

@@ -7,8 +7,9 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use super::Problem;
 use super::loopback::Proxies;
@@ -74,7 +75,7 @@ impl Network {
 
     /// Changes the conditions. If they cannot be had, they are as before.
     pub fn change(&self, change: impl FnOnce(&mut Conditions)) -> Result<(), Problem> {
-        let mut current = self.conditions.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.conditions.lock();
         let mut next = current.clone();
         change(&mut next);
         if next == *current {

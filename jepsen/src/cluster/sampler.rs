@@ -4,11 +4,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use serde::Serialize;
 
 use super::target::Standing;
@@ -104,12 +105,12 @@ impl Sampler {
 
     /// Who leads a shard: of those who say so, the one of the newest term.
     pub fn leader(&self, shard: u32) -> Option<u32> {
-        lock(&self.seen).get(&shard)?.leading().max().map(|(.., node)| node)
+        self.seen.lock().get(&shard)?.leading().max().map(|(.., node)| node)
     }
 
     /// Fails unless of each shard one node says that it leads.
     pub fn expect_leaders(&self) -> Result<(), Problem> {
-        lock(&self.seen).iter().try_for_each(|(shard, seen)| match seen.leading().count() {
+        self.seen.lock().iter().try_for_each(|(shard, seen)| match seen.leading().count() {
             1 => Ok(()),
             count => Err(Problem::new(format!("shard {shard}"), format!("{count} nodes lead"))),
         })
@@ -119,7 +120,7 @@ impl Sampler {
     pub fn samples(&self, began: Instant) -> Samples {
         let since = |at: Instant| at.saturating_duration_since(began).as_nanos() as u64;
         let timed = |(at, it): &(Instant, Sample)| Sample { time: since(*at), ..*it };
-        let shards = lock(&self.seen);
+        let shards = self.seen.lock();
         shards
             .iter()
             .map(|(shard, seen)| (*shard, seen.samples.iter().map(timed).collect()))
@@ -139,7 +140,7 @@ fn watch(shared: &Shared, node: u32, address: Ipv4Addr, seen: &Mutex<Shards>, st
     while !stop.load(Ordering::Relaxed) {
         let begun = Instant::now();
         let standings = shared.options.target.standings(&agent, address);
-        note(&mut lock(seen), node, &standings);
+        note(&mut seen.lock(), node, &standings);
         std::thread::sleep(PERIOD.saturating_sub(begun.elapsed()));
     }
 }
@@ -188,10 +189,6 @@ fn role(standing: Option<Standing>) -> Role {
         Some(it) if it.has_leader => Role::Follower,
         Some(_) => Role::Candidate,
     }
-}
-
-fn lock(seen: &Mutex<Shards>) -> MutexGuard<'_, Shards> {
-    seen.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

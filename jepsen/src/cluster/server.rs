@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{Mutex, PoisonError};
 use std::time::SystemTime;
 
+use parking_lot::Mutex;
 use serde::Serialize;
 
 use super::{Problem, Target, tool};
@@ -61,7 +61,7 @@ impl Target {
         static KNOWN: Mutex<BTreeMap<File, Identity>> = Mutex::new(BTreeMap::new());
         let Some(program) = self.program() else { return Identity::default() };
         let modified = program.metadata().and_then(|it| it.modified()).ok();
-        let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = KNOWN.lock();
         known.entry((program, modified)).or_insert_with_key(|(it, _)| identify(it)).clone()
     }
 

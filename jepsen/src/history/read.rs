@@ -95,11 +95,6 @@ impl History {
 }
 
 impl Event {
-    /// One line of `history.edn`, without its end.
-    pub fn to_edn(&self) -> String {
-        self.to_string()
-    }
-
     /// One line of `history.jsonl`, without its end.
     pub fn to_json(&self) -> String {
         serde_json::to_string(self).expect("an event has only strings as keys")

@@ -5,8 +5,9 @@
 //! that moment.
 
 use std::io::{self, Write};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use super::{Event, History, Kind, Process, Value};
 
@@ -40,7 +41,7 @@ impl Recorder {
         error: Option<String>,
         node: Option<u32>,
     ) {
-        let mut recorded = self.recorded();
+        let mut recorded = self.recorded.lock();
         let (index, time) = (recorded.history.events.len(), self.nanoseconds());
         recorded.add(Event { index, kind, process, time, f: f.to_owned(), value, error, node });
     }
@@ -52,21 +53,16 @@ impl Recorder {
 
     /// Why the file is not whole, if writing to it failed; the history in memory is.
     pub fn failure(&self) -> Option<String> {
-        self.recorded().failure.as_ref().map(io::Error::to_string)
+        self.recorded.lock().failure.as_ref().map(io::Error::to_string)
     }
 
     /// What was recorded.
     pub fn finish(self) -> History {
-        self.recorded.into_inner().unwrap_or_else(PoisonError::into_inner).history
+        self.recorded.into_inner().history
     }
 
     fn nanoseconds(&self) -> u64 {
         u64::try_from(self.elapsed().as_nanos()).unwrap_or(u64::MAX)
-    }
-
-    /// A thread that panicked while recording left the list whole: an event is added in one step.
-    fn recorded(&self) -> MutexGuard<'_, Recorded> {
-        self.recorded.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

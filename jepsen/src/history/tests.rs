@@ -124,7 +124,7 @@ fn the_readmes_lines_are_read() {
     let readme = include_str!("../../README.md");
     let lines: Vec<&str> = readme.lines().filter(|line| line.starts_with("{:index")).collect();
     let history = edn(&lines.join("\n")).unwrap();
-    let again: Vec<String> = history.events.iter().map(Event::to_edn).collect();
+    let again: Vec<String> = history.events.iter().map(Event::to_string).collect();
     assert_eq!(again, lines);
 }
 

@@ -18,7 +18,8 @@ pub const VALUE_BYTES: usize = 64 << 10;
 pub const BYTES: usize = KEYS * VALUE_BYTES;
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// Writes two megabytes through the node.
+/// Writes two megabytes through the node, one value at a time: where nothing is committed, little
+/// is left waiting in the log before what clients write.
 pub fn write(cluster: &Cluster, node: u32) -> Outcome {
     send(cluster, node, 1)
 }

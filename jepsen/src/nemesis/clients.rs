@@ -5,12 +5,10 @@
 
 use std::time::Duration;
 
-use super::effect::{Effect, resolve};
+use super::effect::{Effect, Installed, resolve};
 use super::fault::Who;
 use crate::cluster::network::Way;
 use crate::cluster::{Cluster, Problem};
-
-type Installed<'a> = Result<Effect<'a>, Problem>;
 
 pub(super) fn reset<'a>(cluster: &'a Cluster, who: &Who, every_ms: u64) -> Installed<'a> {
     let nodes = resolve(cluster, who)?;

@@ -6,7 +6,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
-use super::effect::{Effect, Outcome, Until, leader};
+use super::effect::{Effect, Installed, Outcome, Until, leader};
 use super::fault::Cost;
 use crate::client::encode;
 use crate::cluster::http::Request;
@@ -21,7 +21,7 @@ const DB: &str = "15";
 /// What is echoed when everything before it has been answered.
 const END: &str = "jepsen:costly:end";
 
-pub(super) fn costly(cluster: &Cluster, cost: Cost) -> Result<Effect<'_>, Problem> {
+pub(super) fn costly(cluster: &Cluster, cost: Cost) -> Installed<'_> {
     if !cluster.is_talus() {
         return Err(Problem::new("unsupported", "the others may well suffer by it"));
     }

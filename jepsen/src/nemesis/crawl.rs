@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::effect::{Effect, Outcome, leader, resolve};
+use super::effect::{Installed, Outcome, leader, resolve};
 use super::fault::Who;
 use super::{ballast, links};
 use crate::client::Trouble;
@@ -16,11 +16,7 @@ use crate::wait::retry_for;
 const PURGE_MAX: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(250);
 
-pub(super) fn crawl<'a>(
-    cluster: &'a Cluster,
-    who: &Who,
-    bytes_per_s: u64,
-) -> Result<Effect<'a>, Problem> {
+pub(super) fn crawl<'a>(cluster: &'a Cluster, who: &Who, bytes_per_s: u64) -> Installed<'a> {
     cluster.wait_until_well()?;
     let leads = leader(cluster)?;
     let kept = kept_bytes(cluster, leads).map_err(|trouble| Problem::new("crawl", trouble))?;

@@ -8,14 +8,12 @@ use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
 
 use super::ballast;
-use super::effect::{Effect, Outcome, all, each, resolve};
+use super::effect::{Effect, Installed, Outcome, all, each, resolve};
 use super::fault::{Damage, Who};
 use crate::cluster::http::Request;
 use crate::cluster::trace::Sync;
 use crate::cluster::{Cluster, Problem, disk, wal};
 use crate::wait::retry_for;
-
-type Installed<'a> = Result<Effect<'a>, Problem>;
 
 /// How long a node may take to say that its log is damaged.
 const REFUSE_MAX: Duration = Duration::from_secs(10);

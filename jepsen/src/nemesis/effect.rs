@@ -14,6 +14,9 @@ use crate::history::{NOT_CARRIED_OUT, Value};
 /// What every part of a fault gives: why it did not work, if it did not.
 pub type Outcome = Result<(), Problem>;
 
+/// A fault that was put into effect, or why nothing of it is.
+pub type Installed<'a> = Result<Effect<'a>, Problem>;
+
 /// How long a fault lasts: to its end, or until the run is over.
 #[derive(Debug, Clone, Copy)]
 pub struct Until<'a> {
@@ -102,7 +105,7 @@ fn told(driven: Result<(), String>, undone: Result<(), String>) -> Result<(), St
 }
 
 /// Puts a fault into effect. On an error nothing of it is.
-pub fn install<'a>(fault: &'a Fault, cluster: &'a Cluster) -> Result<Effect<'a>, Problem> {
+pub fn install<'a>(fault: &'a Fault, cluster: &'a Cluster) -> Installed<'a> {
     match fault {
         Fault::Partition(partition) => links::partition(cluster, partition),
         Fault::Loss { who, percent } => links::loss(cluster, who, *percent),

@@ -9,7 +9,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use super::ballast::{self, VALUE_BYTES};
-use super::effect::{Effect, Outcome, Until, all, each, resolve};
+use super::effect::{Effect, Installed, Outcome, Until, all, each, resolve};
 use super::fault::Who;
 use crate::client::encode;
 use crate::cluster::{Cluster, Problem};
@@ -20,11 +20,7 @@ const HOGS: usize = 64;
 const CONNECT_MAX: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(20);
 
-pub(super) fn memory<'a>(
-    cluster: &'a Cluster,
-    who: &Who,
-    bytes: u64,
-) -> Result<Effect<'a>, Problem> {
+pub(super) fn memory<'a>(cluster: &'a Cluster, who: &Who, bytes: u64) -> Installed<'a> {
     let nodes = each(&resolve(cluster, who)?, |node| cluster.confine(node, Some(bytes)))?;
     let confined = nodes.clone();
     let undo = move || all(&confined, |node| cluster.confine(node, None));

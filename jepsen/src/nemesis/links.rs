@@ -2,13 +2,11 @@
 
 use std::time::Duration;
 
-use super::effect::{Effect, Outcome, resolve};
+use super::effect::{Effect, Installed, Outcome, resolve};
 use super::fault::{Partition, Who, listed};
+use crate::cluster::Cluster;
 use crate::cluster::network::{Conditions, Delay, Link};
-use crate::cluster::{Cluster, Problem};
 use crate::history::Value;
-
-type Installed<'a> = Result<Effect<'a>, Problem>;
 
 /// A way a network falls apart: its name, who is apart from whom, and the links that are cut.
 #[derive(Debug, PartialEq, Eq)]

@@ -8,13 +8,11 @@ use std::time::{Duration, Instant};
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
-use super::effect::{Effect, Outcome, Until, all, each, leader};
+use super::effect::{Effect, Installed, Outcome, Until, all, each, leader};
 use super::fault::Churn;
 use super::links;
 use crate::cluster::{Cluster, Problem};
 use crate::wait::retry_for;
-
-type Installed<'a> = Result<Effect<'a>, Problem>;
 
 /// How long a newcomer may take to be one of them.
 const JOIN_MAX: Duration = Duration::from_secs(10);

@@ -2,11 +2,9 @@
 
 use std::time::Duration;
 
-use super::effect::{Effect, Outcome, all, each, leader, resolve};
+use super::effect::{Effect, Installed, Outcome, all, each, leader, resolve};
 use super::fault::{Clock, Who};
 use crate::cluster::{Cluster, Problem, TERM_MAX, clock};
-
-type Installed<'a> = Result<Effect<'a>, Problem>;
 
 pub(super) fn kill<'a>(cluster: &'a Cluster, who: &Who) -> Installed<'a> {
     let nodes = each(&resolve(cluster, who)?, |node| {

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use super::effect::{Effect, Outcome, all, resolve};
+use super::effect::{Effect, Installed, Outcome, all, resolve};
 use super::fault::Who;
 use crate::client::Trouble;
 use crate::cluster::{Cluster, Problem};
@@ -21,7 +21,7 @@ const NOTICE_MAX: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(500);
 const KEY: &str = "room";
 
-pub(super) fn low<'a>(cluster: &'a Cluster, who: &Who, left: u64) -> Result<Effect<'a>, Problem> {
+pub(super) fn low<'a>(cluster: &'a Cluster, who: &Who, left: u64) -> Installed<'a> {
     cluster.wait_until_well()?;
     let low = resolve(cluster, who)?;
     let everybody: Vec<u32> = (1..=cluster.nodes()).collect();

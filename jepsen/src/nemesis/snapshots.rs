@@ -7,11 +7,9 @@ use std::fs::{read_dir, read_to_string};
 use std::time::{Duration, Instant};
 
 use super::ballast;
-use super::effect::{Effect, Outcome, Until};
+use super::effect::{Effect, Installed, Outcome, Until};
 use super::fault::Snapshots;
 use crate::cluster::{Cluster, Problem};
-
-type Installed<'a> = Result<Effect<'a>, Problem>;
 
 const PAUSE: Duration = Duration::from_millis(200);
 /// How long a node that is back may take to be sent a snapshot, even if the fault ends before.

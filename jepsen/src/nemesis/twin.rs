@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
 
-use super::effect::{Effect, Outcome, Until, all};
+use super::effect::{Effect, Installed, Outcome, Until, all};
 use super::fault::listed;
 use super::links;
 use crate::client::{Reply, Trouble};
@@ -33,11 +33,7 @@ struct Tally {
 
 /// The first of `order` is copied. The copy and so many of the others that both sides have a majority
 /// are kept apart from the rest: `beside` it, while all run, or instead of it, while the rest is down.
-pub(super) fn twin<'a>(
-    cluster: &'a Cluster,
-    order: &'a [u32],
-    beside: bool,
-) -> Result<Effect<'a>, Problem> {
+pub(super) fn twin<'a>(cluster: &'a Cluster, order: &'a [u32], beside: bool) -> Installed<'a> {
     if !cluster.is_talus() {
         return Err(Problem::new("unsupported", "only Talus knows who it is"));
     }

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use super::effect::{Effect, Outcome, Until, all};
+use super::effect::{Effect, Installed, Outcome, Until, all};
 use super::processes::terminate;
 use crate::cluster::{Cluster, Problem, Target};
 use crate::wait::{retry, retry_for};
@@ -16,7 +16,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// For the last node to be ready, and for the level to rise.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
-pub(super) fn upgrade<'a>(cluster: &'a Cluster, order: &'a [u32]) -> Result<Effect<'a>, Problem> {
+pub(super) fn upgrade<'a>(cluster: &'a Cluster, order: &'a [u32]) -> Installed<'a> {
     let (last, others) = order.split_last().ok_or_else(|| Problem::new("upgrade", "of nobody"))?;
     cluster.wait_until_well()?;
     let (current, previous) = (&cluster.options().target, cluster.node(*last)?.target.clone());

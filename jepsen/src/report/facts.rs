@@ -7,7 +7,7 @@ use serde_json::Value as Json;
 use super::Summary;
 use super::faults::{self, Band};
 use super::leadership::{self, Stretch};
-use crate::check::{Finding, Verdict};
+use crate::check::{Finding, Verdict, shape};
 use crate::cluster::Sample;
 use crate::history::{Event, History, Kind, Operation, Process, Value};
 
@@ -102,14 +102,9 @@ pub fn place(outcome: Kind) -> usize {
     OUTCOMES.iter().position(|it| *it == outcome).unwrap_or(OUTCOMES.len() - 1)
 }
 
-/// How an outcome is written, in text and as a class.
-pub fn word(outcome: Kind) -> &'static str {
-    ["ok", "fail", "info"][place(outcome)]
-}
-
 /// Whether an operation changes what is stored, so that it needs a leader and a majority.
 pub fn writes(invoked: &Event) -> bool {
-    match invoked.f.strip_prefix("final-").unwrap_or(&invoked.f) {
+    match shape::verb(&invoked.f) {
         "read" | "digest" => false,
         "txn" => appends(&invoked.value),
         _ => true,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
 use super::chart::{Chart, Key};
-use super::facts::{Facts, OUTCOMES, word};
+use super::facts::{Facts, OUTCOMES};
 use super::markup::Px;
 use super::scale::{Scale, grouped, nice, seconds, span};
 use crate::check::quantile;
@@ -50,8 +50,8 @@ fn legend(chart: &mut Chart<'_>, facts: &Facts<'_>) {
         totals
     });
     for (outcome, total) in OUTCOMES.iter().zip(totals) {
-        let text = format!("{} {}", word(*outcome), grouped(total));
-        chart.key(&Key::Box(word(*outcome)), &text);
+        let text = format!("{} {}", outcome.name(), grouped(total));
+        chart.key(&Key::Box(outcome.name()), &text);
     }
     for (place, f) in facts.functions().iter().enumerate() {
         chart.key(&Key::Shape(SHAPES[place % SHAPES.len()]), f);
@@ -98,7 +98,8 @@ fn points(chart: &mut Chart<'_>, facts: &Facts<'_>, scale: &Scale) {
         for (x, y) in places {
             let _ = write!(path, "M{x} {y}{}", SHAPES[shape % SHAPES.len()]);
         }
-        chart.path(&format!("dots {}{}", word(outcome), disc(SHAPES[shape % SHAPES.len()])), &path);
+        chart
+            .path(&format!("dots {}{}", outcome.name(), disc(SHAPES[shape % SHAPES.len()])), &path);
     }
     for operation in facts.operations.iter().filter(|it| facts.is_accused(it)) {
         accused(chart, facts, operation, scale);

@@ -4,7 +4,7 @@
 //! be seen: one failure among thousands is what the reader looks for.
 
 use super::chart::{Chart, Key, Panel};
-use super::facts::{Facts, OUTCOMES, place, word};
+use super::facts::{Facts, OUTCOMES, place};
 use super::scale::{Scale, grouped, nice, seconds, span};
 
 const WINDOWS: f64 = 150.0;
@@ -16,7 +16,7 @@ type Windows = Vec<[usize; 3]>;
 /// Draws it.
 pub fn draw(facts: &Facts<'_>, run: &str) -> String {
     let mut chart = Chart::new(facts, "Operations per second, by how they ended", run);
-    OUTCOMES.iter().for_each(|outcome| chart.key(&Key::Box(word(*outcome)), word(*outcome)));
+    OUTCOMES.iter().for_each(|outcome| chart.key(&Key::Box(outcome.name()), outcome.name()));
     chart.faults();
     let width = nice(seconds(facts.end) / WINDOWS);
     for (f, [ok, fail, info]) in facts.counts() {
@@ -70,7 +70,7 @@ fn bar(
         if count > 0 {
             let height = (panel.bottom - scale.at(count as f64 / width)).max(SEEN);
             let at = (left, bottom - height);
-            chart.rect(word(*outcome), at, ((right - left - 0.4).max(0.6), height));
+            chart.rect(outcome.name(), at, ((right - left - 0.4).max(0.6), height));
             bottom -= height;
         }
     }

@@ -71,7 +71,7 @@ impl Runs {
     pub fn text(&self) -> String {
         let mut text = suites(self);
         for (dir, run) in self.all().filter(|(_, run)| run.verdict != Verdict::Valid) {
-            let verdict = super::verdict(run.verdict);
+            let verdict = run.verdict.name();
             let _ = write!(text, "\n{verdict}: {}\nrepeat: {}\n", dir.display(), run.command);
         }
         for dir in &self.unfinished {

@@ -2,13 +2,13 @@
 
 use std::fmt::Write;
 
-use super::facts::{Facts, word};
+use super::Summary;
+use super::facts::Facts;
 use super::faults;
 use super::markup::shorten;
 use super::scale::{clock, grouped, span};
-use super::{Summary, verdict};
 use crate::check::{Finding, Verdict, quantile};
-use crate::history::{History, Operation, Process};
+use crate::history::{History, Operation};
 
 const LINE_MAX: usize = 100;
 const COUNTEREXAMPLE_LINES_MAX: usize = 40;
@@ -18,7 +18,7 @@ const ACCUSED_MAX: usize = 16;
 pub fn text(summary: &Summary, history: &History) -> String {
     let facts = Facts::new(history, &[], summary);
     let mut text = String::new();
-    let (verdict, title) = (verdict(summary.verdict).to_uppercase(), summary.title());
+    let (verdict, title) = (summary.verdict.name().to_uppercase(), summary.title());
     let _ = writeln!(text, "{verdict}  {}\n", printable(&title));
     findings(&mut text, summary);
     for finding in summary.findings.iter().filter(|it| it.verdict == Verdict::Invalid) {
@@ -46,7 +46,7 @@ fn findings(text: &mut String, summary: &Summary) {
     for finding in summary.worst_first() {
         let says = printable(finding.summary.lines().next().unwrap_or_default());
         let room = LINE_MAX.saturating_sub(wide + 13);
-        let (checker, verdict) = (finding.checker, verdict(finding.verdict));
+        let (checker, verdict) = (finding.checker, finding.verdict.name());
         let _ = writeln!(text, "  {checker:wide$}  {verdict:7}  {}", shorten(&says, room));
     }
     text.push('\n');
@@ -83,10 +83,7 @@ fn accused(text: &mut String, facts: &Facts<'_>) {
 
 fn line(facts: &Facts<'_>, operation: &Operation<'_>) -> String {
     let invoked = operation.invoked;
-    let process = match invoked.process {
-        Process::Client(process) => process.to_string(),
-        Process::Nemesis => "nemesis".to_string(),
-    };
+    let process = invoked.process;
     let node = invoked.node.map_or(String::new(), |node| format!(" node {node}"));
     let error = operation.completed.and_then(|it| it.error.as_ref());
     let error = error.map_or(String::new(), |error| format!(" ({error})"));
@@ -96,7 +93,7 @@ fn line(facts: &Facts<'_>, operation: &Operation<'_>) -> String {
         clock(invoked.time),
         span(facts.lasted(operation)),
         invoked.f,
-        word(operation.outcome()),
+        operation.outcome().name(),
         operation.value(),
     ))
 }

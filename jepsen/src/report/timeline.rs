@@ -16,12 +16,12 @@ use self::layout::Layout;
 use self::nodes::Nodes;
 use super::Summary;
 use super::chart::{Lanes, hue};
-use super::facts::{Facts, OUTCOMES, word};
+use super::facts::{Facts, OUTCOMES};
 use super::faults::{self, Band};
 use super::leadership::{self, ROLES};
 use super::markup::{Attributes, Markup, Px, shorten};
 use super::scale::{clock, grouped, nice, seconds, span};
-use crate::history::{Event, Kind, Operation, Process};
+use crate::history::{Kind, Operation, Process};
 
 const STYLE: [&str; 2] = [include_str!("palette.css"), include_str!("timeline.css")];
 const AXIS: f64 = 72.0;
@@ -45,11 +45,7 @@ pub fn draw(facts: &Facts<'_>, summary: &Summary) -> String {
     page.open("html", &[("lang", &"en")]);
     page.open("head", &[]);
     page.raw("<meta charset=\"utf-8\">\n");
-    page.element(
-        "title",
-        &[],
-        &format!("{}: {}", super::verdict(summary.verdict), summary.title()),
-    );
+    page.element("title", &[], &format!("{}: {}", summary.verdict.name(), summary.title()));
     page.raw(&format!("<style>\n{}</style>\n", STYLE.concat()));
     page.close();
     page.open("body", &[]);
@@ -62,7 +58,7 @@ pub fn draw(facts: &Facts<'_>, summary: &Summary) -> String {
 fn header(page: &mut Markup, facts: &Facts<'_>, summary: &Summary, drawn: usize) {
     page.open("header", &[]);
     page.open("h1", &[]);
-    let verdict = super::verdict(summary.verdict);
+    let verdict = summary.verdict.name();
     page.element("b", &[("class", &verdict)], verdict);
     page.element("span", &[], &summary.title());
     page.close();
@@ -72,7 +68,7 @@ fn header(page: &mut Markup, facts: &Facts<'_>, summary: &Summary, drawn: usize)
     broken(page, facts);
     page.open("p", &[("class", &"legend")]);
     for outcome in OUTCOMES {
-        page.element("i", &[("class", &format!("key {}", word(outcome)))], word(outcome));
+        page.element("i", &[("class", &format!("key {}", outcome.name()))], outcome.name());
     }
     for role in ROLES.map(leadership::word) {
         page.element("i", &[("class", &format!("key {role}"))], role);
@@ -98,7 +94,7 @@ fn sampled(operations: usize, drawn: usize) -> String {
 fn findings(page: &mut Markup, summary: &Summary) {
     page.open("table", &[]);
     for finding in summary.worst_first() {
-        let verdict = super::verdict(finding.verdict);
+        let verdict = finding.verdict.name();
         page.open("tr", &[]);
         page.element("th", &[], finding.checker);
         page.element("td", &[("class", &verdict)], verdict);
@@ -256,7 +252,7 @@ fn boxes(page: &mut Markup, facts: &Facts<'_>, layout: &Layout, columns: &Column
         let heir = seen.insert(process) && process != Process::Client(facts.thread(operation));
         let Some((top, bottom)) = layout.boxes.get(&place) else { continue };
         let accused = facts.is_accused(operation);
-        let mut class = format!("op {}", word(operation.outcome()));
+        let mut class = format!("op {}", operation.outcome().name());
         class += if accused { " accused" } else { "" };
         class += if heir { " heir" } else { "" };
         let style = format!(
@@ -274,7 +270,7 @@ fn boxes(page: &mut Markup, facts: &Facts<'_>, layout: &Layout, columns: &Column
 }
 
 fn caption(operation: &Operation<'_>, heir: bool) -> String {
-    let heir = if heir { format!("{} ▸ ", process(operation.invoked)) } else { String::new() };
+    let heir = if heir { format!("{} ▸ ", operation.invoked.process) } else { String::new() };
     let text = format!("{heir}{} {}", operation.invoked.f, operation.value());
     shorten(&text, BOX_TEXT_MAX)
 }
@@ -283,14 +279,12 @@ fn caption(operation: &Operation<'_>, heir: bool) -> String {
 fn hover(facts: &Facts<'_>, operation: &Operation<'_>, max: usize) -> String {
     let (invoked, completed) = (operation.invoked, operation.completed);
     let end = completed.map_or("never completed".to_string(), |it| format!("#{}", it.index));
-    let outcome = word(operation.outcome());
+    let outcome = operation.outcome().name();
     let node = invoked.node.map_or(String::new(), |node| format!(", node {node}"));
     let mut lines = vec![
         format!(
             "{} {outcome}   #{} → {end}   process {}{node}",
-            invoked.f,
-            invoked.index,
-            process(invoked)
+            invoked.f, invoked.index, invoked.process
         ),
         format!(
             "{} → {}, {}",
@@ -307,13 +301,6 @@ fn hover(facts: &Facts<'_>, operation: &Operation<'_>, max: usize) -> String {
         lines.push(format!("error      {}", shorten(error, max)));
     }
     lines.join("\n")
-}
-
-fn process(event: &Event) -> String {
-    match event.process {
-        Process::Client(process) => process.to_string(),
-        Process::Nemesis => "nemesis".to_string(),
-    }
 }
 
 /// The whole page beside the page: faults, what ended badly, and what is accused, each a link.
@@ -341,7 +328,7 @@ fn marks(facts: &Facts<'_>, layout: &Layout) -> BTreeMap<usize, (usize, &'static
         for (place, (_, bottom)) in &layout.boxes {
             let operation = &facts.operations[*place];
             let accused = worst == "accused" && facts.is_accused(operation);
-            if accused || word(operation.outcome()) == worst {
+            if accused || operation.outcome().name() == worst {
                 let cell = bottom / layout.height().max(1.0) * (MAP_CELLS - 1) as f64;
                 marks.insert(cell as usize, (operation.invoked.index, worst));
             }

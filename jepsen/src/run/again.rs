@@ -8,7 +8,6 @@ use crate::check::{Finding, Verdict, availability, coverage};
 use crate::history::History;
 use crate::report::Summary;
 use crate::workload::{self, Row};
-use serde_json::json;
 use std::collections::BTreeSet;
 
 /// What is known beside the history.
@@ -46,12 +45,8 @@ pub fn judge(history: &History, known: &Known, command: String) -> Summary {
 fn nameless(history: &History) -> Vec<Finding> {
     let why = "its operations do not tell what made it: name it with --workload";
     let mut findings = workload::whatever(history);
-    findings.push(doubt("workload", why));
+    findings.push(Finding::new("workload", Verdict::Unknown, why));
     findings
-}
-
-fn doubt(checker: &'static str, why: &str) -> Finding {
-    Finding { checker, verdict: Verdict::Unknown, summary: why.to_owned(), details: json!(null) }
 }
 
 /// What the history tells of its run.
@@ -95,7 +90,7 @@ impl Traces {
         if self.healed && !self.ended {
             let why = "no final reads followed the healing: the nodes did not come together, or \
                        the run was stopped";
-            findings.push(doubt("convergence", why));
+            findings.push(Finding::new("convergence", Verdict::Unknown, why));
         }
         findings
     }

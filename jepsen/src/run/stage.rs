@@ -45,20 +45,20 @@ impl Stage<'_> {
             lanes: self.config.lanes(),
         };
         if let Err(problem) = self.among_clients(|| finals::prepare(&load)) {
-            return vec![finding("setup", Verdict::Invalid, problem)];
+            return vec![Finding::new("setup", Verdict::Invalid, problem)];
         }
         let mut findings: Vec<Finding> = self.load(&load, plan, stop).into_iter().collect();
         clock.lap("load");
         if stop.load(Ordering::SeqCst) {
             let summary = "the run was stopped before its end".to_owned();
-            findings.push(finding("interrupted", Verdict::Unknown, summary));
+            findings.push(Finding::new("interrupted", Verdict::Unknown, summary));
             return findings;
         }
         let converged = self.among_clients(|| self.last_words(&load));
         clock.lap("final");
         findings.push(match converged {
             Ok(converged) => converged,
-            Err(problem) => finding("convergence", Verdict::Invalid, problem),
+            Err(problem) => Finding::new("convergence", Verdict::Invalid, problem),
         });
         findings
     }
@@ -135,13 +135,8 @@ impl Stage<'_> {
         finals::ask(load, digests, true)?;
         let summary = format!("all nodes served, {restarted} ms after a clean restart too");
         let details = json!({ "healed_ms": healed, "restarted_ms": restarted });
-        Ok(Finding { details, ..finding("convergence", Verdict::Valid, summary) })
+        Ok(Finding { details, ..Finding::new("convergence", Verdict::Valid, summary) })
     }
-}
-
-/// What has no figures.
-pub fn finding(checker: &'static str, verdict: Verdict, summary: String) -> Finding {
-    Finding { checker, verdict, summary, details: json!(null) }
 }
 
 /// A nemesis that fell over did not do all that it was to do, and nobody knows what.
@@ -150,7 +145,7 @@ fn of_nemesis(conducted: thread::Result<()>) -> Option<Finding> {
     let text = panic.downcast_ref::<String>().map(String::as_str);
     let text = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("a panic");
     let summary = format!("the nemesis fell over: {text}");
-    Some(finding("nemesis", Verdict::Unknown, summary))
+    Some(Finding::new("nemesis", Verdict::Unknown, summary))
 }
 
 fn wait(length: Duration, stop: &AtomicBool) {

@@ -5,10 +5,10 @@ use crate::check::{Finding, Verdict};
 use crate::cluster::Target;
 use crate::tell;
 use crate::workload::Row;
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 /// A run of a suite.
 #[derive(Debug, Clone, Copy)]
@@ -250,7 +250,7 @@ impl Line {
         };
         let ran = self.result.as_ref().map_or_else(|_| named(config), |o| ran(config, &o.faults));
         let (nemeses, seed) = (ran, config.seed.to_string());
-        let (nodes, verdict) = (config.nodes.to_string(), word(self.verdict()).to_owned());
+        let (nodes, verdict) = (config.nodes.to_string(), self.verdict().name().to_owned());
         let workload = config.workload.name.to_owned();
         vec![workload, nemeses, nodes, seed, operations, duration, verdict, what]
     }
@@ -289,15 +289,6 @@ pub fn blame(findings: &[Finding]) -> String {
 
 fn first_line(text: &str) -> String {
     text.lines().next().unwrap_or_default().to_owned()
-}
-
-/// A verdict as it is printed.
-pub fn word(verdict: Verdict) -> &'static str {
-    match verdict {
-        Verdict::Valid => "valid",
-        Verdict::Unknown => "unknown",
-        Verdict::Invalid => "invalid",
-    }
 }
 
 /// `base` with what a job says, in a directory of its own.
@@ -346,11 +337,11 @@ pub fn play_side_by_side(configs: &[Config], at_once: usize, stop: &AtomicBool) 
             && !stop.load(Ordering::SeqCst)
         {
             let line = play_one(config.clone(), stop);
-            add(&mut lines.lock().unwrap_or_else(PoisonError::into_inner), line);
+            add(&mut lines.lock(), line);
         }
     };
     std::thread::scope(|scope| (0..at_once).for_each(|_| drop(scope.spawn(work))));
-    let mut lines = lines.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let mut lines = lines.into_inner();
     lines.sort_by_key(|line| configs.iter().position(|config| config.dir == line.config.dir));
     lines
 }
@@ -382,7 +373,7 @@ fn announce(line: &Line) {
             outcome.dir.join("timeline.html").display()
         )),
         Err(failure) => {
-            tell::out(format_args!("{}  {failure}\n", word(line.verdict()).to_uppercase()))
+            tell::out(format_args!("{}  {failure}\n", line.verdict().name().to_uppercase()))
         }
     }
 }

@@ -1,14 +1,14 @@
 //! One counter that everybody adds to and takes from, at any read level, or with retries.
 
 use super::values::int;
-use super::{Invocation, Performed, Workload, held};
+use super::{Invocation, Performed, Workload};
 use crate::client::seat::Seat;
 use crate::client::{Client, Trouble};
 use crate::history::Value;
+use parking_lot::Mutex;
 use rand::RngExt;
 use rand::rngs::ChaCha8Rng;
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 
 /// The most that is added or taken at once. So large that hardly two selections of unknown
 /// additions have one sum: what was counted twice does not hide among what may not have counted.
@@ -76,7 +76,7 @@ impl Counter {
     fn read_at_level(&self, client: &mut Client) -> Performed {
         self.choose_level(client)?;
         if let Self::Session(latest) = self {
-            let latest = held(latest).clone();
+            let latest = latest.lock().clone();
             if let Some((_, token)) = latest {
                 client.read(&["CLIENT", "WAITTOKEN", &token])?.expect_ok()?;
             }
@@ -101,7 +101,7 @@ impl Counter {
         let token = client.read(&["CLIENT", "TOKEN"])?.text()?.unwrap_or_default();
         let index = token.rsplit('-').next().and_then(|index| index.parse().ok());
         let index = index.ok_or_else(|| Trouble::Impossible(format!("the token {token:?}")))?;
-        let mut latest = held(latest);
+        let mut latest = latest.lock();
         *latest = latest.take().max(Some((index, token)));
         Ok(())
     }
@@ -131,12 +131,12 @@ fn next_number(
     seat: &mut Seat<'_>,
     process: u64,
 ) -> Result<(String, u64), Trouble> {
-    let known = held(sessions).get(&process).cloned();
+    let known = sessions.lock().get(&process).cloned();
     let (session, last) = match known {
         Some(known) => known,
         None => (seat.redis()?.read(&["CLIENT", "SESSION", "NEW"])?.text()?.unwrap_or_default(), 0),
     };
-    held(sessions).insert(process, (session.clone(), last + 1));
+    sessions.lock().insert(process, (session.clone(), last + 1));
     Ok((session, last + 1))
 }
 

@@ -7,12 +7,12 @@
 //! It also doubles with each write that is open at the same time. Where that matters, keys are
 //! [entered](Keys::enter) and left, and more of them come into use when all are crowded.
 
+use super::Invocation;
 use super::values::list;
-use super::{Invocation, held};
 use crate::history::Value;
+use parking_lot::Mutex;
 use rand::{Rng, RngExt};
 use std::ops::Range;
-use std::sync::Mutex;
 
 /// Operations that may have entered one key at a time.
 const OPEN_MAX: u32 = 8;
@@ -79,7 +79,7 @@ impl Keys {
     /// What `make` makes of any key.
     pub fn pick<R: Rng, T>(&self, rng: &mut R, make: impl FnOnce(&mut Key, &mut R) -> T) -> T {
         let place = rng.random_range(0..self.limits.active);
-        held(&self.pool).change(place, self.limits, |key| make(key, rng))
+        self.pool.lock().change(place, self.limits, |key| make(key, rng))
     }
 
     /// As `pick`; each key is half as likely as the one before it, so that some are fought for.
@@ -90,12 +90,12 @@ impl Keys {
     ) -> T {
         let place = rng.random::<u32>().trailing_zeros() as usize;
         let place = place.min(self.limits.active - 1);
-        held(&self.pool).change(place, self.limits, |key| make(key, rng))
+        self.pool.lock().change(place, self.limits, |key| make(key, rng))
     }
 
     /// What `make` makes of any key that is not crowded. It has to be [left](Self::leave).
     pub fn enter<T>(&self, rng: &mut impl Rng, make: impl FnOnce(&mut Key) -> T) -> T {
-        let mut pool = held(&self.pool);
+        let mut pool = self.pool.lock();
         let (count, first) = (pool.active.len(), rng.random_range(0..pool.active.len()));
         let free = (first..count).chain(0..first).find(|at| pool.active[*at].open < OPEN_MAX);
         if free.is_none() {
@@ -124,7 +124,7 @@ impl Keys {
     }
 
     fn change(&self, id: i64, how: impl FnOnce(&mut Key)) {
-        let mut pool = held(&self.pool);
+        let mut pool = self.pool.lock();
         // One that gave way meanwhile is counted no more.
         let Some(place) = pool.active.iter().position(|key| key.id == id) else { return };
         pool.change(place, self.limits, how);
@@ -132,7 +132,7 @@ impl Keys {
 
     /// All that ever were in use.
     pub fn all(&self) -> Range<i64> {
-        0..held(&self.pool).next
+        0..self.pool.lock().next
     }
 
     /// A read of each of them.
@@ -179,7 +179,7 @@ mod tests {
         let keys = Keys::new(Limits { active: 2, uses_max: 3, unknown_max: 2 });
         (0..3).for_each(|_| keys.change(0, Key::used));
         (0..2).for_each(|_| keys.unknown(1));
-        let ids = || held(&keys.pool).active.iter().map(|key| key.id).collect::<Vec<i64>>();
+        let ids = || keys.pool.lock().active.iter().map(|key| key.id).collect::<Vec<i64>>();
         assert_eq!(ids(), [2, 3]);
         (0..2).for_each(|_| keys.unknown(1));
         assert_eq!(ids(), [2, 3], "one that is gone is counted no more");

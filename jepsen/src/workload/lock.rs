@@ -9,14 +9,14 @@
 //! in a restart or a snapshot fails the run.
 
 use super::values::{int_at, items, list, misshapen};
-use super::{Invocation, Performed, Workload, held};
+use super::{Invocation, Performed, Workload};
 use crate::client::seat::Seat;
 use crate::client::{Client, Reply, Trouble, words};
 use crate::history::Value;
+use parking_lot::Mutex;
 use rand::RngExt;
 use rand::rngs::ChaCha8Rng;
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -50,7 +50,7 @@ impl Workload for Lock {
     }
 
     fn next(&self, process: u64, rng: &mut ChaCha8Rng) -> Invocation {
-        match held(&self.held).get(&process) {
+        match self.held.lock().get(&process) {
             None => acquire_of("acquire", NAMES[rng.random_range(0..NAMES.len())]),
             Some(mine) => {
                 let f = if rng.random_bool(0.7) { "store" } else { "release" };
@@ -68,7 +68,7 @@ impl Workload for Lock {
         };
         // Whoever was refused a store has lost the lock; after an error that is safe to assume too.
         if operation.action() == "release" || done.is_err() {
-            held(&self.held).remove(&process);
+            self.held.lock().remove(&process);
         }
         done.map(|()| operation.value.clone())
     }
@@ -108,7 +108,7 @@ impl Lock {
         let owner = format!("{process}-{}", self.acquisitions.fetch_add(1, Ordering::SeqCst));
         let mine = Held { token: self.take(client, &name, &owner)?, name, owner };
         let value = mine.value();
-        held(&self.held).insert(process, mine);
+        self.held.lock().insert(process, mine);
         Ok(value)
     }
 
@@ -135,7 +135,7 @@ impl Lock {
 
     fn release(&self, client: &mut Client, process: u64, value: &Value) -> Result<(), Trouble> {
         let lock = format!("lock:{}", name_of(value)?);
-        let mine = held(&self.held).get(&process).map(|mine| mine.owner.clone());
+        let mine = self.held.lock().get(&process).map(|mine| mine.owner.clone());
         if self.calls_functions {
             return call(client, &["release", "1", &lock, &mine.unwrap_or_default()]).map(drop);
         }

@@ -8,17 +8,18 @@
 //! Between them, commands are sent that no model knows: whatever the server documents.
 
 use super::values::{int, int_at, items, misshapen};
-use super::{Invocation, Performed, Workload, held};
+use super::{Invocation, Performed, Workload};
 use crate::client::seat::Seat;
 use crate::client::{Client, Reply, Trouble};
 use crate::commands::documented::Documented;
 use crate::commands::draw::{Draw, everything};
 use crate::commands::{Word, notation};
 use crate::history::Value;
+use parking_lot::Mutex;
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 use std::collections::BTreeMap;
-use std::sync::{Mutex, OnceLock};
+use std::sync::OnceLock;
 
 const USES_MAX: u32 = 200;
 /// Each may have happened, or happen at any later time: the possible states double.
@@ -91,7 +92,7 @@ impl Workload for Random {
         if rng.random_ratio(1, 5) {
             return Invocation::new("other", Value::Int(rng.random_range(0..i64::MAX)));
         }
-        let mut plots = held(&self.plots);
+        let mut plots = self.plots.lock();
         let visited = if rng.random_ratio(1, 3) { plots.any(rng) } else { None };
         let plot = visited.unwrap_or_else(|| plots.own(process));
         let (writes, alone) = (visited.is_none(), rng.random_ratio(2, 3));
@@ -113,7 +114,7 @@ impl Workload for Random {
         let done = seat.redis().and_then(|client| carry_out(client, operation.action(), &commands));
         let done = if operation.action() == "look" { done.map_err(Trouble::of_read) } else { done };
         if let Err(Trouble::Unknown(_)) = &done {
-            held(&self.plots).leave(process);
+            self.plots.lock().leave(process);
         }
         let replies = Value::List(done?.iter().map(notation::reply).collect());
         let plot = Value::Int(int_at(&operation.value, 0)?);
@@ -121,7 +122,7 @@ impl Workload for Random {
     }
 
     fn finals(&self, _last: bool) -> Vec<Invocation> {
-        let plots = 1..=held(&self.plots).count;
+        let plots = 1..=self.plots.lock().count;
         plots.map(|plot| invocation("final-look", plot, &everything(plot))).collect()
     }
 }

@@ -4,15 +4,15 @@
 //! acknowledged by anybody, or left pending. Histories name an entry by its value, not by its id.
 
 use super::values::{int, ints, maybe, misshapen};
-use super::{Invocation, Performed, Workload, held};
+use super::{Invocation, Performed, Workload};
 use crate::client::seat::Seat;
 use crate::client::{Client, Reply, Trouble};
 use crate::history::Value;
+use parking_lot::Mutex;
 use rand::RngExt;
 use rand::rngs::ChaCha8Rng;
 use rand::seq::IteratorRandom;
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 const KEY: &str = "stream";
@@ -40,7 +40,7 @@ impl Workload for Stream {
 
     /// A few more reads than entries, so that consumers often wait.
     fn next(&self, _process: u64, rng: &mut ChaCha8Rng) -> Invocation {
-        let recent = held(&self.delivered).keys().rev().take(RECENT).copied().choose(rng);
+        let recent = self.delivered.lock().keys().rev().take(RECENT).copied().choose(rng);
         match (rng.random_range(0..100), recent) {
             (0..25, Some(value)) => Invocation::new("ack", Value::Int(value)),
             (25..40, Some(value)) => Invocation::new("claim", Value::Int(value)),
@@ -91,12 +91,12 @@ impl Stream {
                 entries(read)?
             }
         };
-        held(&self.delivered).extend(entries.iter().map(|(id, value)| (*value, id.clone())));
+        self.delivered.lock().extend(entries.iter().map(|(id, value)| (*value, id.clone())));
         Ok(entries.into_iter().map(|(_, value)| value).collect())
     }
 
     fn id(&self, value: &Value) -> Result<String, Trouble> {
-        held(&self.delivered).get(&int(value)?).cloned().ok_or_else(|| misshapen(value))
+        self.delivered.lock().get(&int(value)?).cloned().ok_or_else(|| misshapen(value))
     }
 }
 

@@ -9,10 +9,7 @@ use rand::rngs::StdRng;
 use super::simulate::Model;
 use crate::history::Value;
 use crate::workload::bank::TOTAL;
-
-pub(super) fn ints(values: impl IntoIterator<Item = i64>) -> Value {
-    Value::List(values.into_iter().map(Value::Int).collect())
-}
+use crate::workload::values::ints;
 
 /// The integers of a value, for those of which it is certain that they are.
 fn parts(value: &Value) -> Vec<i64> {

@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::models::ints;
 use crate::check::shape::named;
 use crate::history::{History, Kind, Operation, Value};
+use crate::workload::values::ints;
 
 /// Spoils a history, and says how.
 pub(super) type Mutate = fn(&mut History, u64) -> Option<String>;

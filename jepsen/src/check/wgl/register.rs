@@ -182,7 +182,7 @@ enum Verb {
 
 impl Verb {
     fn of(f: &str) -> Option<Self> {
-        match f.strip_prefix("final-").unwrap_or(f) {
+        match crate::check::shape::verb(f) {
             "read" => Some(Self::Read),
             "write" => Some(Self::Write),
             "cas" => Some(Self::Cas),
