@@ -6,8 +6,6 @@
 
 #[path = "power/count.rs"]
 mod count;
-#[path = "power/disk.rs"]
-mod disk;
 #[path = "power/full.rs"]
 mod full;
 #[path = "cluster/load.rs"]
@@ -20,7 +18,8 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use count::{Count, Counting};
-use disk::Disk;
+use jepsen::cluster::disk::{self, Store};
+use jepsen::cluster::guard::{self, Guard};
 use load::{Load, Tally, assert_found};
 use processes::{Cluster, Node};
 
@@ -42,9 +41,10 @@ const NOTICED_WITHIN: Duration = Duration::from_secs(15);
 /// is unmounted when no process uses it any more.
 struct Machines {
     cluster: Cluster,
-    disks: Vec<Disk>,
+    disks: Vec<Store>,
     acknowledged: Vec<Tally>,
     counts: Vec<Count>,
+    _guard: Guard,
     _dir: tempfile::TempDir,
 }
 
@@ -55,12 +55,25 @@ impl Machines {
     }
 
     fn with(voters: usize, megabytes: u64, settings: &[&str]) -> Option<Self> {
-        let dir = dir_for_disks()?;
-        let disk = |number| Disk::new(dir.path(), &format!("disk-{number}"), megabytes);
-        let disks: Vec<Disk> = (0..voters).map(disk).collect();
+        if let Some(what) = disk::lacks().first() {
+            missing::skip(what);
+            return None;
+        }
+        let (dir, mark) = (tempfile::tempdir().unwrap(), guard::mark());
+        let _guard = Guard::new(&mark).unwrap();
+        let image = |number| dir.path().join(format!("{number}.ext4"));
+        let disk = |number| Store::ext4(image(number), megabytes << 20, &mark, number).unwrap();
+        let disks: Vec<Store> = (0..voters as u32).map(disk).collect();
         let places: Vec<PathBuf> = disks.iter().map(|disk| disk.path().to_owned()).collect();
         let cluster = Cluster::start_in(&places, settings);
-        Some(Self { cluster, disks, acknowledged: Vec::new(), counts: Vec::new(), _dir: dir })
+        Some(Self {
+            cluster,
+            disks,
+            acknowledged: Vec::new(),
+            counts: Vec::new(),
+            _guard,
+            _dir: dir,
+        })
     }
 
     /// All nodes, the leader first.
@@ -78,7 +91,7 @@ impl Machines {
         let work = (Load::start(&addresses, name), Counting::start(&addresses, name));
         std::thread::sleep(Duration::from_millis(1500));
         self.cut_power(victims, away.len());
-        victims.iter().for_each(|node| self.disks[*node].come_back());
+        victims.iter().for_each(|node| self.disks[*node].power_on().unwrap());
         [victims, away].concat().iter().for_each(|node| self.cluster.nodes[*node].restart());
         self.cluster.await_leader();
         self.take_in(name, work);
@@ -92,7 +105,7 @@ impl Machines {
         let expected = if others > 0 { victims.len() } else { (victims.len() - 1).max(1) };
         let nodes = &mut self.cluster.nodes;
         let said: Vec<usize> = victims.iter().map(|node| nodes[*node].log().len()).collect();
-        Disk::cut_all(victims.iter().map(|node| &self.disks[*node]));
+        disk::cut_power(victims.iter().map(|node| self.disks[*node].path())).unwrap();
         let begun = Instant::now();
         while victims.iter().filter(|node| nodes[**node].has_ended()).count() < expected {
             assert!(begun.elapsed() < NOTICED_WITHIN, "a node runs on without its disk");
@@ -123,14 +136,6 @@ impl Machines {
         }
         self.cluster.assert_equal_digests();
     }
-}
-
-fn dir_for_disks() -> Option<tempfile::TempDir> {
-    if let Some(what) = disk::lacks() {
-        missing::skip(what);
-        return None;
-    }
-    Some(tempfile::tempdir().unwrap())
 }
 
 /// Whether a node has said that it stops because of a fault, after so many bytes of its log.
@@ -164,34 +169,4 @@ fn a_whole_cluster_that_loses_power_keeps_what_it_acknowledged() {
     for round in ["a", "b", "c"] {
         machines.lose_power(round, &[0, 1, 2], &[]);
     }
-}
-
-#[test]
-fn a_killed_test_leaves_no_disk_behind() {
-    // This test starts itself anew, to hold a disk here until it is killed.
-    const HELD_IN: &str = "TALUS_TEST_DISK_HELD_IN";
-    if let Some(dir) = std::env::var_os(HELD_IN).map(PathBuf::from) {
-        let _disk = Disk::new(&dir, "held", 8);
-        return std::thread::sleep(Duration::from_secs(60));
-    }
-    let Some(dir) = dir_for_disks() else { return };
-    let mount = dir.path().join("held");
-    let is_mounted = || {
-        let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap();
-        mounts.contains(&format!(" {} ", mount.display()))
-    };
-    let wait_for = |mounted: bool| {
-        let begun = Instant::now();
-        while is_mounted() != mounted {
-            assert!(begun.elapsed() < Duration::from_secs(30), "not within 30 s: {mounted}");
-            std::thread::sleep(Duration::from_millis(20));
-        }
-    };
-    let mut test = std::process::Command::new(std::env::current_exe().unwrap());
-    test.args(["--exact", "a_killed_test_leaves_no_disk_behind"]).env(HELD_IN, dir.path());
-    let mut test = test.stdout(std::process::Stdio::null()).spawn().unwrap();
-    wait_for(true);
-    test.kill().unwrap();
-    test.wait().unwrap();
-    wait_for(false);
 }

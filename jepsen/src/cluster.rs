@@ -61,6 +61,7 @@ const START_MAX: Duration = Duration::from_secs(60);
 pub const TERM_MAX: Duration = Duration::from_secs(20);
 const TICK: Duration = Duration::from_millis(50);
 const NODES_MAX: u32 = 15;
+const DISK_BYTES: u64 = 1 << 30;
 
 /// Where nodes run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -451,7 +452,7 @@ impl Shared {
             Disk::Plain => disk::Store::plain(&self.options.dir.join(name)),
             Disk::Ext4 => {
                 let image = self.options.dir.join(name + ".ext4");
-                disk::Store::ext4(image, &self.mark, number)
+                disk::Store::ext4(image, DISK_BYTES, &self.mark, number)
             }
         };
         let node = Node::new(number, self.options.target_of(number), store?, self.log(number));

@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use jepsen::cluster::disk::{Store, cut_power};
 use resp::Reply;
 use rustix::fs::{FallocateFlags, fallocate};
 
 use crate::Machines;
-use crate::disk::Disk;
 use crate::load::{Tally, assert_found};
 use crate::processes::{Node, url_at};
 
@@ -38,7 +38,7 @@ fn write(node: &Node, name: &str, count: usize) -> Tally {
 }
 
 /// Takes all that is left, as another program might.
-fn take_the_rest(disk: &Disk) -> PathBuf {
+fn take_the_rest(disk: &Store) -> PathBuf {
     let path = disk.path().join("lost+found/filler");
     let file = std::fs::File::create(&path).unwrap();
     fallocate(file, FallocateFlags::empty(), 0, MEGABYTES << 20).unwrap_err();
@@ -46,23 +46,19 @@ fn take_the_rest(disk: &Disk) -> PathBuf {
 }
 
 /// Takes the rest once there is `less_than` so much, or soon anyway, and whatever becomes free, until `work` is done.
-fn while_all_is_taken(disk: &Disk, less_than: u64, work: impl FnOnce() + Send) {
+fn while_all_is_taken(disk: &Store, less_than: u64, work: impl FnOnce() + Send) {
     let (path, begun) = (disk.path().join("lost+found/filler"), Instant::now());
     std::thread::scope(|scope| {
         let work = scope.spawn(work);
         let file = std::fs::File::create(&path).unwrap();
         while !work.is_finished() {
-            if free_bytes(disk) < less_than || begun.elapsed() > Duration::from_secs(2) {
+            if disk.free_bytes() < less_than || begun.elapsed() > Duration::from_secs(2) {
                 fallocate(&file, FallocateFlags::empty(), 0, MEGABYTES << 20).unwrap_err();
             }
             std::thread::sleep(Duration::from_millis(2));
         }
     });
     std::fs::remove_file(path).unwrap();
-}
-
-fn free_bytes(disk: &Disk) -> u64 {
-    talus::config::Disk::of(disk.path()).unwrap().free_bytes
 }
 
 fn await_room(machines: &Machines) {
@@ -163,9 +159,9 @@ fn assert_recovers(machines: &mut Machines, tally: Tally) {
     await_room(machines);
     let tallies = [tally, write(node, "after", 20)];
     let digest = node.ask(&["DEBUG", "DIGEST"]);
-    Disk::cut_all(machines.disks.iter());
+    cut_power(machines.disks.iter().map(Store::path)).unwrap();
     machines.cluster.nodes[0].kill();
-    machines.disks[0].come_back();
+    machines.disks[0].power_on().unwrap();
     let node = &mut machines.cluster.nodes[0];
     node.restart();
     assert_found(&node.address(), &tallies);
@@ -182,7 +178,7 @@ fn flushes_and_snapshots_that_find_no_room_wait_for_it() {
     assert_eq!(node.ask(&["SAVE"]), Reply::OK);
     while_all_is_taken(disk, u64::MAX, || {
         says("the reserve is in use");
-        cluster.wait_for("it to be taken", |_| free_bytes(disk) == 0);
+        cluster.wait_for("it to be taken", |_| disk.free_bytes() == 0);
         delete_some(node, &mut tally);
         assert!(!node.ask(&["BGSAVE"]).is_error());
         // By whether its directory could still be made.
@@ -206,7 +202,7 @@ fn a_node_that_waits_for_room_can_be_stopped() {
         let node = &cluster.nodes[0];
         let says = |text| cluster.wait_for(text, |_| node.log().contains(text));
         says("the reserve is in use");
-        cluster.wait_for("it to be taken", |_| free_bytes(disk) == 0);
+        cluster.wait_for("it to be taken", |_| disk.free_bytes() == 0);
         delete_some(node, &mut tally);
         assert_eq!(node.ask(&["COMPACT"]), Reply::OK);
         says("the store waits for room");
@@ -224,7 +220,7 @@ fn a_compaction_that_loses_its_room_is_tried_again() {
     delete_some(node, &mut tally);
     assert_eq!(node.ask(&["SAVE"]), Reply::OK);
     // As soon as it has begun its first file.
-    while_all_is_taken(disk, free_bytes(disk) - (4 << 20), || {
+    while_all_is_taken(disk, disk.free_bytes() - (4 << 20), || {
         assert_eq!(node.ask(&["COMPACT"]), Reply::OK);
         std::thread::sleep(Duration::from_secs(3));
         delete_some(node, &mut tally);

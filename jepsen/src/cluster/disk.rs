@@ -18,8 +18,8 @@ use crate::wait::retry_for;
 
 /// Nothing becomes durable by luck: neither by the journal's timer nor by a rename.
 const OPTIONS: &str = "loop,noatime,noauto_da_alloc,commit=300";
-/// What the file may take at most; it takes what is written.
-const BYTES: u64 = 1 << 30;
+/// A mount may be in use a moment longer than the processes on it, and so may its loop device.
+const BUSY_MAX: Duration = Duration::from_secs(5);
 /// Takes all space there is.
 const FILLER: &str = "filler";
 
@@ -62,11 +62,11 @@ impl Store {
         Ok(Self::Plain(dir.to_owned()))
     }
 
-    /// A new file system in the file `image`.
-    pub fn ext4(image: PathBuf, mark: &str, node: u32) -> Result<Self, Problem> {
+    /// A new file system in the file `image`, which takes what is written, up to `bytes`.
+    pub fn ext4(image: PathBuf, bytes: u64, mark: &str, node: u32) -> Result<Self, Problem> {
         let mount = Path::new(MOUNTS).join(mark).join(format!("n{node}"));
         fs::create_dir_all(&mount)?;
-        File::create(&image).and_then(|file| file.set_len(BYTES))?;
+        File::create(&image).and_then(|file| file.set_len(bytes))?;
         let mut make = tool::command("mkfs.ext4");
         tool::insist(make.args(["-q", "-F", "-m", "0", "-b", "4096"]).arg(&image))?;
         let store = Self::Ext4 { image, mount };
@@ -90,14 +90,14 @@ impl Store {
     fn mount(&self) -> Result<(), Problem> {
         let Self::Ext4 { image, mount } = self else { return Ok(()) };
         let mut command = tool::command("mount");
-        tool::insist(command.args(["-o", OPTIONS]).args([image, mount])).map(drop)
+        command.args(["-o", OPTIONS]).args([image, mount]);
+        retry_for(BUSY_MAX, || tool::insist(&mut command)).map(drop)
     }
 
     /// The power comes back. Nobody may use the file system.
     pub fn power_on(&self) -> Result<(), Problem> {
         let Self::Ext4 { mount, .. } = self else { return Ok(()) };
-        // A mount may be in use a moment longer than the processes on it.
-        retry_for(Duration::from_secs(5), || tool::insist(tool::command("umount").arg(mount)))?;
+        retry_for(BUSY_MAX, || tool::insist(tool::command("umount").arg(mount)))?;
         self.mount()
     }
 

@@ -16,7 +16,8 @@ use super::tool;
 /// The variable in the environment of every process of a cluster.
 pub const MARK: &str = "JEPSEN_RUN";
 
-/// Where the mounts of all clusters are, in directories named after their marks.
+/// Where the mounts of all clusters are, in directories named after their marks. Files beside them go
+/// with them.
 pub const MOUNTS: &str = "/run/talus-jepsen";
 
 /// Where control groups of version 1 limit the processor.
@@ -41,7 +42,7 @@ const REMOVE: &str = r#"
     }
     for try in 1 2 3 4 5 6 7 8 9 10; do kill_all "$1" || break; sleep 0.1; done
     for each in /run/talus-jepsen/$1/*; do
-        [ -d "$each" ] || continue
+        [ -d "$each" ] || { rm -f "$each"; continue; }
         umount "$each" 2>/dev/null || umount --lazy "$each" 2>/dev/null
         rmdir "$each"
     done
