@@ -55,6 +55,16 @@ mutants! {
     SnapshotWithoutDeadlines = "snapshot-without-deadlines",
     /// Each node decides by its own clock whether a key has expired.
     LocalClockExpiry = "local-clock-expiry",
+    /// A leader keeps its lease when it hands over.
+    LeaseNotRevoked = "lease-not-revoked",
+    /// A lease lasts a hundred times as long as the promise of those who granted it.
+    LeaseOutlivesPromise = "lease-outlives-promise",
+    /// A bounded read takes a state of any age.
+    BoundIgnored = "bound-ignored",
+    /// A read at the level `session` does not wait for what a token stands for.
+    TokenIgnored = "token-ignored",
+    /// A numbered write of a client that is sent again is applied again.
+    RetryWithoutDedup = "retry-without-dedup",
 }
 
 impl Mutant {

@@ -21,6 +21,7 @@ use std::time::{Duration, Instant};
 
 use crate::consensus::Consensus;
 use crate::machine::StateMachine;
+use crate::mutant::Mutant;
 use crate::read::ReadError;
 use crate::record::Applied;
 
@@ -93,7 +94,9 @@ impl Recency {
         let led = self.led.load(SeqCst);
         // In this order: a suspension revokes before it ends.
         let stands = self.suspensions.load(SeqCst) == 0 && led > self.revoked.load(SeqCst);
-        (stands && self.is_within(led, self.promise * 9 / 10)).then(|| self.told.load(SeqCst))
+        let stands = stands || Mutant::LeaseNotRevoked.is_on();
+        let tenths = if Mutant::LeaseOutlivesPromise.is_on() { 1000 } else { 9 };
+        (stands && self.is_within(led, self.promise * tenths / 10)).then(|| self.told.load(SeqCst))
     }
 
     fn is_within(&self, moment: Moment, age: Duration) -> bool {

@@ -23,6 +23,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use proto::log::v1::Item;
+use raft::Mutant;
 use resp::{Reply, ReplyError};
 use storage::Txn;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -69,7 +70,9 @@ fn apply_within(
     };
     let slot = item.sequence % SLOTS;
     let old = txn.get_system(&answer_name(id, slot)).map_err(fault)?;
-    if let Some(answer) = old.as_ref().map(|old| repeat(old, item, now)).transpose()?.flatten() {
+    if let Some(answer) = old.as_ref().map(|old| repeat(old, item, now)).transpose()?.flatten()
+        && !Mutant::RetryWithoutDedup.is_on()
+    {
         return Ok(answer);
     }
     let reply = apply(txn)?;

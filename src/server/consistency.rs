@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use proto::log::v1::Item;
+use raft::Mutant;
 use resp::{Reply, ReplyError};
 
 use super::reads::{barrier, unreadable};
@@ -30,7 +31,9 @@ pub async fn catch_up(
             reach(replica, index).await
         }
         Consistency::Session => reach_position(replica, client).await,
-        Consistency::Bounded(ms) if is_within(ms) => replica.serves(),
+        Consistency::Bounded(ms) if is_within(ms) || Mutant::BoundIgnored.is_on() => {
+            replica.serves()
+        }
         Consistency::Stale => replica.serves(),
         _ => barrier(replica).await,
     }
@@ -68,6 +71,7 @@ pub async fn carry_out(
     let (replica, position) = (server.replica.load_full(), &client.position);
     match verb {
         PositionVerb::Token => reach_position(&replica, client).await.map(|()| token(&replica)),
+        PositionVerb::WaitToken(_) if Mutant::TokenIgnored.is_on() => Ok(Reply::OK),
         PositionVerb::WaitToken(token) => {
             // First: should the wait fail, so do the reads that were sent behind it.
             position.include(index_in(&replica, &token)?);

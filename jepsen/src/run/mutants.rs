@@ -147,6 +147,36 @@ pub const MUTANTS: &[Mutant] = &[
         job("set", &["torn-tail"], 3, 40),
         &["replies", "crashes", "availability"],
     ),
+    mutant(
+        "lease-not-revoked",
+        "a leader keeps its lease when it hands over",
+        job("lease", &["transfer", "delay"], 3, 60),
+        &["counter"],
+    ),
+    mutant(
+        "lease-outlives-promise",
+        "a lease lasts longer than its voters wait",
+        job("lease", &["partition", "pause"], 3, 60),
+        &["counter"],
+    ),
+    mutant(
+        "bound-ignored",
+        "a bounded read takes a state of any age",
+        job("bounded", &["partition"], 3, 40),
+        &["counter"],
+    ),
+    mutant(
+        "token-ignored",
+        "a read of a session does not wait for its token",
+        job("session", &["delay", "partition"], 3, 40),
+        &["counter"],
+    ),
+    mutant(
+        "retry-without-dedup",
+        "a numbered write that a client sends again is applied again",
+        job("retries", &[], 3, 15),
+        &["replies", "counter"],
+    ),
 ];
 
 /// How one mutant fared.

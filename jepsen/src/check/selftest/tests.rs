@@ -40,8 +40,17 @@ fn who_found_a_recorded_bug_stands_for_it() {
     }
 }
 
-/// What shows in words of the harness only: a node does not serve, or is who it must not be.
-const NOT_RECORDED: &[&str] = &["torn-tail-kept", "wiped-node-keeps-its-id"];
+/// The first two show in words of the harness only: a node does not serve, or is who it must not be. The
+/// others leave counters that are stale or count twice, of which there are histories already.
+const NOT_RECORDED: &[&str] = &[
+    "torn-tail-kept",
+    "wiped-node-keeps-its-id",
+    "lease-not-revoked",
+    "lease-outlives-promise",
+    "bound-ignored",
+    "token-ignored",
+    "retry-without-dedup",
+];
 
 #[test]
 fn every_mutant_has_left_a_history() {
