@@ -325,9 +325,12 @@ pub enum ReplyError {
     /// same text, such as a script may return.
     #[error("TRYAGAIN users were changed meanwhile; nothing was written")]
     OutdatedUser,
-    /// Nothing was done: there is no leader to do it.
-    #[error("CLUSTERDOWN The cluster has no leader")]
-    ClusterDown,
+    /// Nothing was done: others in the same entry of the log have taken too much.
+    #[error("BUSY too much was asked for at the same time; this request was not carried out")]
+    CrowdedOut,
+    /// Nothing was done: there is no leader with a quorum, or this node serves nobody.
+    #[error("CLUSTERDOWN {0}")]
+    ClusterDown(String),
     /// The write may or may not have happened, or may yet happen.
     #[error("UNCERTAIN The outcome of the write is unknown")]
     Uncertain,

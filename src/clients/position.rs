@@ -29,7 +29,7 @@ impl Position {
         match (index, &reply) {
             (Some(index), _) => self.include(index),
             // Nothing was written, so reads need not wait for the quorum that is missing.
-            (_, Reply::Error(ReplyError::Raw(text))) if text.starts_with("CLUSTERDOWN") => {}
+            (_, Reply::Error(ReplyError::ClusterDown(_))) => {}
             _ => self.needs_barrier.store(true, Relaxed),
         }
         reply
@@ -82,5 +82,19 @@ impl Position {
     pub fn forget(&self) {
         self.highest.store(0, Relaxed);
         self.last.store(0, Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_script_may_have_written_whatever_it_answers() {
+        let (position, refusal) = (Position::default(), ReplyError::ClusterDown("sorry".into()));
+        position.note(Reply::Error(refusal.clone()));
+        assert!(!position.needs_barrier());
+        position.note(Reply::Error(ReplyError::Raw(refusal.to_string())));
+        assert!(position.needs_barrier());
     }
 }

@@ -9,7 +9,7 @@
 use std::time::{Duration, Instant};
 
 use proto::log::v1::Entry;
-use resp::{Reply, ReplyError};
+use resp::ReplyError;
 use storage::Steps;
 
 /// How many requests that use up their budget one entry may carry.
@@ -33,14 +33,6 @@ pub struct Budget {
     row_price: u64,
     spent: u64,
     hurry: Hurry,
-}
-
-const CROWDED_OUT: &str =
-    "BUSY too much was asked for at the same time; this request was not carried out";
-
-/// Whether a request was refused because others of its entry had taken too much.
-pub fn is_crowded_out(reply: &Reply) -> bool {
-    matches!(reply, Reply::Error(ReplyError::Raw(text)) if text == CROWDED_OUT)
 }
 
 /// Since when others wait, if they do. Then work that takes longer than a moment is cut short.
@@ -79,15 +71,14 @@ impl Budget {
     /// What a request hears that took more than it might.
     pub fn refusal(&self) -> ReplyError {
         let request = self.request.unwrap_or(u64::MAX);
+        if self.grant() < request {
+            return ReplyError::CrowdedOut;
+        }
         let rows = if self.row_price > 0 { " and limits.request_disk_reads_max" } else { "" };
-        ReplyError::Raw(if self.grant() == request {
-            format!(
-                "ERR the request takes more than {request} steps of work, and was not carried out; see \
-                 limits.request_steps_max{rows}"
-            )
-        } else {
-            CROWDED_OUT.into()
-        })
+        ReplyError::Raw(format!(
+            "ERR the request takes more than {request} steps of work, and was not carried out; see \
+             limits.request_steps_max{rows}"
+        ))
     }
 
     fn grant(&self) -> u64 {

@@ -28,7 +28,7 @@ use resp::{Reply, ReplyError};
 use storage::Txn;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::{budget, encode_replies, fault};
+use super::{encode_replies, fault};
 
 const TOTALS: &[u8] = b"clients";
 const SESSIONS: &[u8] = b"client/";
@@ -77,7 +77,7 @@ fn apply_within(
     }
     let reply = apply(txn)?;
     // As with any other BUSY, the same request may be tried again.
-    if !budget::is_crowded_out(&reply) {
+    if !matches!(reply, Reply::Error(ReplyError::CrowdedOut)) {
         let row = [pack([item.sequence, hash(item), now]), kept(&reply).into()].concat();
         let growth = row.len() as i64 - old.map_or(0, |old| old.len() as i64);
         txn.put_system(&answer_name(id, slot), &row);
@@ -323,6 +323,15 @@ mod tests {
         assert_eq!(log.apply(USER + 1, &item("a"), Reply::OK).0, no_session());
         assert!(log.apply(USER, &item("b"), Reply::OK).0.is_error());
         assert_eq!(log.apply(USER, &item("a"), Reply::OK).0, Reply::bulk("secret"));
+    }
+
+    #[test]
+    fn who_was_crowded_out_may_try_again_but_not_a_script_that_says_so() {
+        let mut log = Log::with_sessions(&[1]);
+        log.write(1, 1, Reply::Error(ReplyError::CrowdedOut));
+        assert_eq!(log.write(1, 1, Reply::OK).0, Reply::OK);
+        let said = log.write(1, 2, refusal(&ReplyError::CrowdedOut.to_string()));
+        assert_eq!(log.write(1, 2, Reply::OK), said);
     }
 
     #[test]

@@ -132,11 +132,14 @@ impl Backend {
 }
 
 fn not_admitted(error: &ReplyError) -> Refusal {
-    let text = error.to_string();
-    match text.split(' ').next() {
-        Some("WRONGPASS") => Refusal::new(Code::Unauthorized, "the user or the password is wrong"),
-        Some("NOPERM" | "BUSY") => Refusal::new(Code::Forbidden, text),
-        _ => Refusal::new(Code::NoLeader, format!("the user's rights are not known: {text}"))
+    match error {
+        ReplyError::WrongPass => {
+            Refusal::new(Code::Unauthorized, "the user or the password is wrong")
+        }
+        ReplyError::NoPerm(_) | ReplyError::Busy(_) => {
+            Refusal::new(Code::Forbidden, error.to_string())
+        }
+        _ => Refusal::new(Code::NoLeader, format!("the user's rights are not known: {error}"))
             .help("without a quorum, use admin.token, or ask on the node's own machine"),
     }
 }

@@ -46,7 +46,7 @@ pub use packer::{Hold, Packer, PackerLimits};
 pub use service::ForwardStream;
 
 /// What a client hears when nothing is written here because the node is about to change clusters.
-const CLOSED: &str = "CLUSTERDOWN this node is about to follow another one; nothing was written";
+const CLOSED: &str = "this node is about to follow another one; nothing was written";
 
 /// So many commands are worth an entry of their own: while they are logged and applied, the next ones are read.
 const ENOUGH_COMMANDS: usize = 192;
@@ -191,7 +191,7 @@ impl Inner {
         // Locked first: whoever closes the router and finds the outbox empty knows that it stays so.
         let mut outbox = self.outbox.lock();
         if self.is_closed.load(Ordering::Relaxed) {
-            return Err(ReplyError::Raw(CLOSED.into()));
+            return Err(ReplyError::ClusterDown(CLOSED.into()));
         }
         let answer = outbox.accept(items, Instant::now())?;
         if outbox.waiting_commands() >= ENOUGH_COMMANDS {

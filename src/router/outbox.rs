@@ -328,25 +328,27 @@ impl Outbox {
         while let Some(at) = self.flights.iter().position(|f| f.tickets.iter().all(due)) {
             let error = match self.flights.get(at) {
                 Some(f) if f.perhaps_proposed || (f.sent.is_some() && f.departed) => uncertain(),
-                _ => ReplyError::Raw(NO_LEADER.into()),
+                _ => no_leader(),
             };
             self.fail(at, &error);
         }
         while let Some(ticket) = self.waiting_tickets.pop_front_if(|t| t.deadline <= now) {
             self.waiting.advance(ticket.bytes);
             self.waiting_commands -= ticket.commands;
-            ticket.fail(&ReplyError::Raw(NO_LEADER.into()));
+            ticket.fail(&no_leader());
         }
     }
 }
 
 /// What a client hears when nothing was proposed because there is no leader or no quorum.
-pub const NO_LEADER: &str = "CLUSTERDOWN no leader with a quorum; nothing was written";
+fn no_leader() -> ReplyError {
+    ReplyError::ClusterDown("no leader with a quorum; nothing was written".into())
+}
 
 /// What a client hears when the outcome of its write is unknown.
 pub fn uncertain() -> ReplyError {
     if Mutant::WrongErrorClass.is_on() {
-        return ReplyError::Raw("CLUSTERDOWN the write was not proposed, or so".into());
+        return ReplyError::ClusterDown("the write was not proposed, or so".into());
     }
     ReplyError::Raw("UNCERTAIN the write was proposed, its outcome is unknown".into())
 }
@@ -410,7 +412,7 @@ mod tests {
         outbox.route_to(2, Some(2));
         let again = outbox.next_shipment().expect("it is sent again");
         assert!(!outbox.depart(shipment.sequence, shipment.epoch), "the old stream is closed");
-        assert_eq!(expired(&mut outbox, answer), NO_LEADER);
+        assert_eq!(expired(&mut outbox, answer), no_leader().to_string());
         assert!(!outbox.depart(again.sequence, again.epoch), "it is answered: it must not go");
     }
 
@@ -431,6 +433,6 @@ mod tests {
         let (answer, shipment) = send(&mut outbox);
         assert!(outbox.depart(shipment.sequence, shipment.epoch));
         outbox.complete(shipment.sequence, shipment.epoch, Verdict::NotLeader);
-        assert_eq!(expired(&mut outbox, answer), NO_LEADER);
+        assert_eq!(expired(&mut outbox, answer), no_leader().to_string());
     }
 }

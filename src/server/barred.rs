@@ -87,6 +87,6 @@ impl Barred {
             }
             Self::Claimed { .. } => "start it with --join and an empty --data-dir",
         };
-        ReplyError::Raw(format!("CLUSTERDOWN {}; {instead}", self.why("this node")))
+        ReplyError::ClusterDown(format!("{}; {instead}", self.why("this node")))
     }
 }

@@ -329,7 +329,7 @@ pub async fn barrier(replica: &Replica) -> Result<(), ReplyError> {
 
 /// What a client hears of a read that was not answered.
 pub fn unreadable(error: &ReadError) -> ReplyError {
-    ReplyError::Raw(format!("CLUSTERDOWN cannot read: {error}"))
+    ReplyError::ClusterDown(format!("cannot read: {error}"))
 }
 
 /// Answers queries from one state for as long as a look may take.
