@@ -102,6 +102,11 @@ impl Reply {
         Reply::Verbatim { format: *b"txt", text: text.into() }
     }
 
+    /// A map whose keys are words.
+    pub fn named(facts: impl IntoIterator<Item = (&'static str, Reply)>) -> Self {
+        Reply::Map(facts.into_iter().map(|(name, value)| (Reply::bulk(name), value)).collect())
+    }
+
     /// See [`Reply::ByProtocol`].
     pub fn by_protocol(resp2: Reply, resp3: Reply) -> Self {
         Reply::ByProtocol(Box::new([resp2, resp3]))

@@ -136,7 +136,7 @@ impl Session {
             ("role", Reply::bulk(role)),
             ("modules", crate::commands::Module::list()),
         ];
-        Reply::Map(facts.into_iter().map(|(name, value)| (Reply::bulk(name), value)).collect())
+        Reply::named(facts)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use resp::{Reply, ReplyError};
 
-use super::info::{few, map, visible, words};
+use super::info::{few, visible, words};
 use super::syntax::{Argument, Kind, parse};
 use crate::commands::command::{Command, Local, Parse};
 use crate::commands::key_specs::{Find, KeySpec};
@@ -30,7 +30,7 @@ impl Local for Docs {
 }
 
 fn documents<'c>(commands: impl Iterator<Item = &'c Command>) -> Reply {
-    map(commands.map(|command| (command.name, document(command))))
+    Reply::named(commands.map(|command| (command.name, document(command))))
 }
 
 fn document(command: &Command) -> Reply {
@@ -55,7 +55,7 @@ fn document(command: &Command) -> Reply {
     if !command.subcommands.is_empty() {
         facts.push(("subcommands", documents(command.subcommands.iter())));
     }
-    map(facts)
+    Reply::named(facts)
 }
 
 /// Which key specification the next key argument is found by.
@@ -107,5 +107,5 @@ fn describe(argument: &Argument, keys: &mut KeyCount) -> Reply {
     if !argument.parts.is_empty() {
         facts.push(("arguments", argument_list(&argument.parts, keys)));
     }
-    map(facts)
+    Reply::named(facts)
 }

@@ -84,7 +84,7 @@ pub(super) fn words(words: impl Iterator<Item = &'static str>) -> Reply {
 }
 
 fn key_spec(spec: &KeySpec) -> Reply {
-    map([
+    Reply::named([
         ("flags", words(spec.flags.names())),
         ("begin_search", begin_search(spec.begin)),
         ("find_keys", find_keys(spec.find)),
@@ -93,12 +93,13 @@ fn key_spec(spec: &KeySpec) -> Reply {
 
 fn begin_search(begin: Begin) -> Reply {
     match begin {
-        Begin::Word(word) => typed("index", map([("index", Reply::count(word))])),
+        Begin::Word(word) => typed("index", Reply::named([("index", Reply::count(word))])),
         Begin::After(word, from) => {
-            let spec = map([("keyword", Reply::bulk(word)), ("startfrom", Reply::count(from))]);
+            let spec =
+                Reply::named([("keyword", Reply::bulk(word)), ("startfrom", Reply::count(from))]);
             typed("keyword", spec)
         }
-        Begin::Unknown => typed("unknown", map([])),
+        Begin::Unknown => typed("unknown", Reply::named([])),
     }
 }
 
@@ -108,13 +109,13 @@ fn find_keys(find: Find) -> Reply {
         Find::FirstHalf => range(-1, 1, 2),
         Find::Counted => typed(
             "keynum",
-            map([
+            Reply::named([
                 ("keynumidx", Reply::Integer(0)),
                 ("firstkey", Reply::Integer(1)),
                 ("keystep", Reply::Integer(1)),
             ]),
         ),
-        Find::One(_) | Find::Run(_) | Find::Unnamed(_) => typed("unknown", map([])),
+        Find::One(_) | Find::Run(_) | Find::Unnamed(_) => typed("unknown", Reply::named([])),
     }
 }
 
@@ -125,14 +126,9 @@ fn range(last: isize, step: usize, limit: i64) -> Reply {
         ("keystep", Reply::count(step)),
         ("limit", Reply::Integer(limit)),
     ];
-    typed("range", map(spec))
+    typed("range", Reply::named(spec))
 }
 
 fn typed(name: &'static str, spec: Reply) -> Reply {
-    map([("type", Reply::bulk(name)), ("spec", spec)])
-}
-
-/// A map whose keys are words.
-pub(super) fn map(pairs: impl IntoIterator<Item = (&'static str, Reply)>) -> Reply {
-    Reply::Map(pairs.into_iter().map(|(name, value)| (Reply::bulk(name), value)).collect())
+    Reply::named([("type", Reply::bulk(name)), ("spec", spec)])
 }

@@ -10,10 +10,6 @@ use crate::commands::errors::refuse;
 use crate::commands::keys::{dump_libraries, restore_libraries};
 use crate::commands::{Args, Parse, Read, Result, Write};
 
-fn map(fields: impl IntoIterator<Item = (&'static str, Reply)>) -> Reply {
-    Reply::Map(fields.into_iter().map(|(name, value)| (Reply::bulk(name), value)).collect())
-}
-
 /// FUNCTION LOAD \[REPLACE\] function-code
 pub(super) struct Load {
     replaces: bool,
@@ -123,11 +119,11 @@ fn describe_library(library: Library, code: Option<Bytes>) -> Reply {
         ("engine", Reply::bulk("LUA")),
         ("functions", Reply::Array(library.functions.into_iter().map(describe_function).collect())),
     ];
-    map(fields.into_iter().chain(code.map(|code| ("library_code", Reply::Bulk(code)))))
+    Reply::named(fields.into_iter().chain(code.map(|code| ("library_code", Reply::Bulk(code)))))
 }
 
 fn describe_function(function: Function) -> Reply {
-    map([
+    Reply::named([
         ("name", Reply::bulk(function.name)),
         ("description", function.description.map_or(Reply::Null, Reply::bulk)),
         ("flags", Reply::Set(lua::Flags(function.flags).names().map(Reply::simple).collect())),
@@ -141,11 +137,14 @@ pub fn stats(usage: Usage, running: Option<(Vec<Bytes>, u64)>) -> Reply {
         ("functions_count", Reply::count(usage.functions)),
     ];
     let running = running.map_or(Reply::Null, |(request, age_ms)| describe_call(request, age_ms));
-    map([("running_script", running), ("engines", map([("LUA", map(counts))]))])
+    Reply::named([
+        ("running_script", running),
+        ("engines", Reply::named([("LUA", Reply::named(counts))])),
+    ])
 }
 
 fn describe_call(request: Vec<Bytes>, age_ms: u64) -> Reply {
-    map([
+    Reply::named([
         ("name", Reply::bulk_or_null(request.get(1).cloned())),
         ("command", Reply::Array(request.into_iter().map(Reply::Bulk).collect())),
         ("duration_ms", Reply::count(age_ms)),

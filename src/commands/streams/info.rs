@@ -22,10 +22,6 @@ fn stream<'v>(view: &'v View<'_>, key: &[u8]) -> Result<Stream<'v>> {
 /// What is told, by its name.
 type Fact = (&'static str, Reply);
 
-fn map(facts: impl IntoIterator<Item = Fact>) -> Reply {
-    Reply::Map(facts.into_iter().map(|(name, value)| (Reply::bulk(name), value)).collect())
-}
-
 /// Gives a map of these facts, and of so many more that are to follow.
 fn give_map(facts: &[Fact], more: usize, out: &mut ReplyWriter<'_>) {
     out.map(facts.len() + more);
@@ -69,7 +65,7 @@ impl Read for Consumers {
 fn consumer(stream: &Stream<'_>, group: &Group, it: Consumer, now: Millis) -> Result<Reply> {
     let pending = stream.pending_count(group, Some(&it))?;
     let inactive = it.active.map_or(-1, |active| now.saturating_sub(active).cast_signed());
-    Ok(map([
+    Ok(Reply::named([
         ("name", Reply::Bulk(it.name)),
         ("pending", number(pending)),
         ("idle", number(now.saturating_sub(it.seen))),
@@ -93,7 +89,7 @@ impl Read for Groups {
         let stream = stream(view, &self.key)?;
         let progress = Progress::of(&stream)?;
         let groups = stream.groups()?.into_iter().map(|group| {
-            Ok(map([
+            Ok(Reply::named([
                 ("name", Reply::Bulk(group.name.clone())),
                 ("consumers", number(stream.consumer_count(&group)?)),
                 ("pending", number(stream.pending_count(&group, None)?)),
@@ -148,7 +144,7 @@ impl Read for About {
                 about.push(("groups", full.groups()?));
             }
         }
-        Ok(map(about))
+        Ok(Reply::named(about))
     }
 
     fn give(&self, view: &View<'_>, out: &mut ReplyWriter<'_>) -> Result<()> {
@@ -251,7 +247,7 @@ impl Full<'_> {
             consumers.iter().map(|it| self.consumer(group, it)).collect::<Result<_>>()?;
         let more =
             [("pending", self.pending(group, None)?), ("consumers", Reply::Array(consumers))];
-        Ok(map(self.about_group(group)?.into_iter().chain(more)))
+        Ok(Reply::named(self.about_group(group)?.into_iter().chain(more)))
     }
 
     fn give_group(&self, group: &Group, out: &mut ReplyWriter<'_>) -> Result<()> {
@@ -282,7 +278,7 @@ impl Full<'_> {
 
     fn consumer(&self, group: &Group, it: &Consumer) -> Result<Reply> {
         let pending = ("pending", self.pending(group, Some(it))?);
-        Ok(map(self.about_consumer(group, it)?.into_iter().chain([pending])))
+        Ok(Reply::named(self.about_consumer(group, it)?.into_iter().chain([pending])))
     }
 
     fn pending(&self, group: &Group, consumer: Option<&Consumer>) -> Result<Reply> {

@@ -95,7 +95,7 @@ impl Entry {
             ("timestamp-created", Reply::count(self.created_ms)),
             ("timestamp-last-updated", Reply::count(self.updated_ms)),
         ];
-        Reply::Map(fields.map(|(name, value)| (Reply::bulk(name), value)).into())
+        Reply::named(fields)
     }
 }
 

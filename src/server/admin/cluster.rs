@@ -119,12 +119,12 @@ fn shards(place: &Place) -> Reply {
     };
     let nodes = place.members.iter().map(|member| shard_node(place, member)).collect();
     let shard = [("slots", Reply::Array(ranges)), ("nodes", Reply::Array(nodes))];
-    Reply::Array(vec![map(shard)])
+    Reply::Array(vec![Reply::named(shard)])
 }
 
 fn shard_node(place: &Place, member: &Member) -> Reply {
     let leads = place.leader == Some(member.id);
-    map([
+    Reply::named([
         ("id", Reply::bulk(place.node_name(member.id))),
         ("port", Reply::Integer(member.port.into())),
         ("ip", Reply::bulk(member.host.clone())),
@@ -133,10 +133,6 @@ fn shard_node(place: &Place, member: &Member) -> Reply {
         ("replication-offset", Reply::count(place.offset_of(member))),
         ("health", Reply::bulk(if member.is_down { "fail" } else { "online" })),
     ])
-}
-
-fn map<const N: usize>(facts: [(&'static str, Reply); N]) -> Reply {
-    Reply::Map(facts.into_iter().map(|(name, value)| (Reply::bulk(name), value)).collect())
 }
 
 fn replicas(place: &Place, node: &str) -> Result<Reply, ReplyError> {

@@ -130,7 +130,7 @@ pub fn stats(server: &Server) -> Reply {
     let usage = Usage::of(server);
     let facts = bytes_of(&usage).into_iter().map(|(name, bytes)| (name, Reply::Integer(bytes)));
     let ratios = ratios_of(&usage).into_iter().map(|(name, ratio)| (name, Reply::Double(ratio)));
-    Reply::Map(facts.chain(ratios).map(|(name, value)| (Reply::bulk(name), value)).collect())
+    Reply::named(facts.chain(ratios))
 }
 
 fn bytes_of(usage: &Usage) -> [(&'static str, i64); 20] {

@@ -121,9 +121,7 @@ fn follower(place: &Place, member: &Member) -> Facts {
 }
 
 fn map(facts: Facts) -> Reply {
-    Reply::Map(
-        facts.into_iter().map(|(name, value)| (Reply::bulk(name), Reply::bulk(value))).collect(),
-    )
+    Reply::named(facts.into_iter().map(|(name, value)| (name, Reply::bulk(value))))
 }
 
 fn list(instances: impl IntoIterator<Item = Facts>) -> Reply {
