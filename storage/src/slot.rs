@@ -4,6 +4,8 @@
 
 use std::ops::Range;
 
+use crate::collections::common_prefix;
+
 /// How many slots there are.
 pub const SLOTS: u16 = 16384;
 
@@ -14,7 +16,7 @@ pub fn slot_of(key: &[u8]) -> u16 {
 
 /// The slots of all keys between two names: a single one, if both begin alike up to the end of a hash tag.
 pub fn slots_between(one: &[u8], other: &[u8]) -> Range<u16> {
-    let shared = &one[..one.iter().zip(other).take_while(|(a, b)| a == b).count()];
+    let shared = &one[..common_prefix(one, other)];
     let slot = slot_of(shared);
     if hash_tag(shared).len() < shared.len() { slot..slot + 1 } else { 0..SLOTS }
 }

@@ -43,7 +43,7 @@ pub(crate) use collection::Collection;
 pub(crate) use edits::{edits, join_edits, merge};
 pub use hash::{Hash, HashMut};
 pub use list::{List, ListMut};
-pub(crate) use page::PAGE_BYTES;
+pub(crate) use page::{PAGE_BYTES, common_prefix};
 pub use set::{Set, SetMut};
 pub use sorted_set::{SortedSet, SortedSetMut};
 pub use stream::{Consumer, Fields, Group, Pending, Stream, StreamFacts, StreamId, StreamMut};

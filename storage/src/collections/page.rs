@@ -162,7 +162,7 @@ fn head(key: &[u8]) -> u64 {
 }
 
 /// With how many bytes both begin.
-pub(super) fn common_prefix(one: &[u8], other: &[u8]) -> usize {
+pub(crate) fn common_prefix(one: &[u8], other: &[u8]) -> usize {
     let chunks = one.as_chunks::<16>().0.iter().zip(other.as_chunks().0);
     let whole = 16 * chunks.take_while(|(a, b)| a == b).count();
     whole + one[whole..].iter().zip(&other[whole..]).take_while(|(a, b)| a == b).count()
