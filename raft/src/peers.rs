@@ -17,6 +17,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::runtime::Handle;
 use tonic::codegen::Service;
 use tonic::codegen::http::Uri;
+use tonic::transport::server::Connected;
 use tonic::transport::{Channel, Endpoint};
 
 use crate::options::COMMAND_BYTES_MAX;
@@ -68,6 +69,13 @@ const CONNECTION_WINDOW: u32 = 16 << 20;
 pub trait Wire: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Wire for T {}
+
+/// So that nodes can be served over any.
+impl Connected for Box<dyn Wire> {
+    type ConnectInfo = ();
+
+    fn connect_info(&self) {}
+}
 
 /// Reaches an address over something else than bare TCP.
 pub type Dial = Arc<dyn Fn(&str) -> BoxFuture<'static, io::Result<Box<dyn Wire>>> + Send + Sync>;

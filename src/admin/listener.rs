@@ -1,8 +1,9 @@
 //! Accepting HTTP connections: so many at a time, and none that stays silent for ever.
 
-use crate::tls::{self, Accepted, Stream, Tls};
+use crate::tls::{self, Accepted, Tls};
 use axum::extract::connect_info::Connected;
 use axum::serve::{IncomingStream, Listener};
+use raft::Wire;
 use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
@@ -17,7 +18,7 @@ use tokio::time::{Instant, Sleep};
 
 /// A listener that accepts while there is room.
 pub struct Limited {
-    accepted: mpsc::Receiver<Accepted<Stream>>,
+    accepted: mpsc::Receiver<Accepted<Box<dyn Wire>>>,
     address: SocketAddr,
     idle_max: Duration,
 }
@@ -36,7 +37,7 @@ impl Limited {
             async move {
                 match tls {
                     Some(tls) => tls.accept_http(stream).await,
-                    None => Ok(Stream::new(stream)),
+                    None => Ok(Box::new(stream) as Box<dyn Wire>),
                 }
             }
         };
@@ -76,7 +77,7 @@ impl Connected<IncomingStream<'_, Limited>> for Peer {
 
 /// A connection that holds its place and watches how long it has been silent.
 pub struct Connection {
-    stream: Stream,
+    stream: Box<dyn Wire>,
     idle: Pin<Box<Sleep>>,
     idle_max: Duration,
     _place: OwnedSemaphorePermit,

@@ -10,15 +10,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use raft::Wire;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream, lookup_host};
 use tokio::time::timeout;
-use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
+use tokio_stream::{Stream, StreamExt};
 use tonic::Status;
 
 use crate::server::Server;
-use crate::tls::{self, Stream, refusal};
+use crate::tls::{self, refusal};
 
 /// Handshakes at a time at one address. A member needs five connections.
 const HANDSHAKES_MAX: usize = 32;
@@ -36,13 +37,13 @@ const PROTECTED: &str = "in protected mode a node of another machine needs a clu
 pub(super) fn admitted(
     server: Arc<Server>,
     listener: TcpListener,
-) -> impl tokio_stream::Stream<Item = io::Result<Stream>> {
+) -> impl Stream<Item = io::Result<Box<dyn Wire>>> {
     let admit = move |stream| admit(Arc::clone(&server), stream);
     let accepted = tls::accept(listener, HANDSHAKES_MAX, "a node", admit);
     ReceiverStream::new(accepted).map(|accepted| Ok(accepted.stream))
 }
 
-async fn admit(server: Arc<Server>, mut stream: TcpStream) -> io::Result<Stream> {
+async fn admit(server: Arc<Server>, mut stream: TcpStream) -> io::Result<Box<dyn Wire>> {
     let mut first = [0];
     if stream.peek(&mut first).await? == 0 {
         return Err(io::ErrorKind::UnexpectedEof.into());
@@ -59,7 +60,7 @@ async fn admit(server: Arc<Server>, mut stream: TcpStream) -> io::Result<Stream>
         (false, _) if config.server.protected_mode && !is_near(&server, &stream).await? => {
             PROTECTED
         }
-        (false, _) => return Ok(Stream::new(stream)),
+        (false, _) => return Ok(Box::new(stream)),
     };
     // Whether it listens is its own affair.
     let _ = timeout(FAREWELL_MAX, turn_away(stream, why)).await;

@@ -32,7 +32,7 @@ use crate::config::{Config, Live};
 use keys::{Keys, Sources};
 
 pub use authority::{Authority, Holder, Issued};
-pub use handshakes::{Accepted, Stream, accept};
+pub use handshakes::{Accepted, accept};
 pub use keys::{certificates, provider};
 
 /// How often the files are looked at.
@@ -118,17 +118,17 @@ impl Tls {
     ///
     /// # Errors
     /// When it is refused, or gone.
-    pub async fn accept_http(&self, stream: TcpStream) -> io::Result<Stream> {
+    pub async fn accept_http(&self, stream: TcpStream) -> io::Result<Box<dyn Wire>> {
         let config = Arc::clone(&self.keys.load().anybody);
-        TlsAcceptor::from(config).accept(stream).await.map(Stream::new).map_err(explained)
+        Ok(Box::new(TlsAcceptor::from(config).accept(stream).await.map_err(explained)?))
     }
 
     /// The handshake with a node that has connected to this one.
     ///
     /// # Errors
     /// When one refuses the other, or it is gone.
-    pub async fn accept_node(&self, stream: TcpStream) -> io::Result<Stream> {
-        nodes::accept(&self.keys.load_full(), stream).await.map(Stream::new)
+    pub async fn accept_node(&self, stream: TcpStream) -> io::Result<Box<dyn Wire>> {
+        Ok(Box::new(nodes::accept(&self.keys.load_full(), stream).await?))
     }
 
     /// Connects to the port at which a node serves Redis clients, over TLS if `tls.replication` says so.
