@@ -21,8 +21,9 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use raft::{PeerOptions, Peers, Wire};
+use rustls::CertificateError::{self, Expired, ExpiredContext};
 use rustls::pki_types::UnixTime;
-use rustls::{CertificateError, InvalidMessage};
+use rustls::{Error, InvalidMessage};
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio_rustls::TlsAcceptor;
@@ -39,8 +40,11 @@ pub use keys::{certificates, provider};
 const RELOAD_PERIOD: Duration = Duration::from_secs(1);
 /// So long before its certificate expires a node warns of it.
 const NOTICE: Duration = Duration::from_secs(14 * 24 * 3600);
+
 /// Why somebody is refused who begins with something else.
-const NO_TLS: &str = "it does not speak TLS";
+#[derive(Debug, thiserror::Error)]
+#[error("it does not speak TLS")]
+struct NoTls;
 
 /// The certificates and secrets of this node, as its files last had them whole.
 pub struct Tls {
@@ -98,8 +102,7 @@ impl Tls {
         let then = Duration::from_secs(UnixTime::now().as_secs()) + NOTICE;
         let keys = self.keys.load();
         let checked = keys.check_node(&keys.chain, UnixTime::since_unix_epoch(then));
-        let expired = CertificateError::Expired.into();
-        checked.is_err_and(|error| explain(&error) == explain(&expired))
+        matches!(checked, Err(Error::InvalidCertificate(Expired | ExpiredContext { .. })))
     }
 
     /// The handshake with a Redis client.
@@ -159,9 +162,10 @@ impl Tls {
 
     async fn dial(self: Arc<Self>, address: String) -> io::Result<Box<dyn Wire>> {
         let stream = connect(&address).await?;
+        let is_plain = |error: &io::Error| error.get_ref().is_some_and(|why| why.is::<NoTls>());
         match nodes::dial(&self.keys.load_full(), stream).await {
             Ok(stream) => Ok(Box::new(stream)),
-            Err(error) if error.to_string() == NO_TLS && self.live.now().raft.allow_plain => {
+            Err(error) if is_plain(&error) && self.live.now().raft.allow_plain => {
                 Ok(Box::new(connect(&address).await?))
             }
             Err(error) if is_refusal(&error) => {
@@ -180,8 +184,8 @@ async fn connect(address: &str) -> io::Result<TcpStream> {
 }
 
 /// The error of a connection that one side does not want.
-pub fn refusal(why: impl Into<String>) -> io::Error {
-    io::Error::new(io::ErrorKind::PermissionDenied, why.into())
+pub fn refusal(why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
+    io::Error::new(io::ErrorKind::PermissionDenied, why)
 }
 
 /// Whether one side does not want the other, so that trying again is of no use.
@@ -192,17 +196,19 @@ pub fn is_refusal(error: &io::Error) -> bool {
 
 /// Makes a refusal of what TLS has objected to; other errors stay as they are.
 pub fn explained(error: io::Error) -> io::Error {
-    let objection = error.get_ref().and_then(|inner| inner.downcast_ref()).map(explain);
-    objection.map_or(error, refusal)
+    match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+        Some(Error::InvalidMessage(InvalidMessage::InvalidContentType)) => refusal(NoTls),
+        Some(objection) => refusal(explain(objection)),
+        None => error,
+    }
 }
 
 /// In words that stay the same, so that the log can count their repetitions.
-fn explain(error: &rustls::Error) -> String {
+fn explain(error: &Error) -> String {
     use CertificateError as Certificate;
-    use rustls::Error;
     match error {
         Error::InvalidCertificate(error) => match error {
-            Certificate::Expired | Certificate::ExpiredContext { .. } => "expired certificate",
+            Expired | ExpiredContext { .. } => "expired certificate",
             Certificate::NotValidYet | Certificate::NotValidYetContext { .. } => {
                 "certificate that is not valid yet"
             }
@@ -215,7 +221,6 @@ fn explain(error: &rustls::Error) -> String {
             other => return format!("unusable certificate: {other}"),
         },
         Error::NoCertificatesPresented => "no certificate",
-        Error::InvalidMessage(InvalidMessage::InvalidContentType) => NO_TLS,
         Error::DecryptError => "replayed or damaged handshake",
         Error::AlertReceived(alert) => return format!("it refuses this node: {alert:?}"),
         other => return other.to_string(),
