@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use raft::Wire;
+use raft::{Node, Wire};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream, lookup_host};
 use tokio::time::timeout;
@@ -18,6 +18,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_stream::{Stream, StreamExt};
 use tonic::Status;
 
+use crate::config::Config;
 use crate::server::Server;
 use crate::tls::{self, refusal};
 
@@ -49,35 +50,42 @@ async fn admit(server: Arc<Server>, mut stream: TcpStream) -> io::Result<Box<dyn
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
     let config = server.config.config();
-    let why = match (first == [TLS_HANDSHAKE], config.nodes_use_tls()) {
-        (true, true) => return server.tls.accept_node(stream).await,
-        (true, false) => {
-            // Anything but TLS tells it; silence might be a crash.
-            stream.write_all(b"no TLS here\n").await?;
-            return Err(refusal(format!("it speaks TLS, and this node has {NEEDS_PROOF}")));
+    if first == [TLS_HANDSHAKE] {
+        if config.nodes_use_tls() {
+            return server.tls.accept_node(stream).await;
         }
-        (false, true) if !config.raft.allow_plain => NEEDS_PROOF,
-        (false, _) if config.server.protected_mode && !is_near(&server, &stream).await? => {
-            PROTECTED
-        }
-        (false, _) => return Ok(Box::new(stream)),
+        // Anything but TLS tells it; silence might be a crash.
+        stream.write_all(b"no TLS here\n").await?;
+        return Err(refusal(format!("it speaks TLS, and this node has {NEEDS_PROOF}")));
+    }
+    let (from, to) = (stream.peer_addr()?.ip(), stream.local_addr()?.ip());
+    let members = server.replica.load().consensus.status().members.into_values();
+    let Err(why) = judge_plain(&config, from, to, members).await else {
+        return Ok(Box::new(stream));
     };
     // Whether it listens is its own affair.
     let _ = timeout(FAREWELL_MAX, turn_away(stream, why)).await;
     Err(refusal(why))
 }
 
-/// Whether a connection comes from this machine or from that of a member.
-async fn is_near(server: &Server, stream: &TcpStream) -> io::Result<bool> {
-    let from = stream.peer_addr()?.ip();
-    if from.is_loopback() || from == stream.local_addr()?.ip() {
-        return Ok(true);
+/// Whether a connection without TLS is let in.
+async fn judge_plain(
+    config: &Config,
+    from: IpAddr,
+    to: IpAddr,
+    members: impl IntoIterator<Item = Node>,
+) -> Result<(), &'static str> {
+    if config.nodes_use_tls() && !config.raft.allow_plain {
+        return Err(NEEDS_PROOF);
     }
-    let members = server.replica.load().consensus.status().members;
-    Ok(join_all(members.values().map(|member| is_at(&member.rpc, from))).await.contains(&true))
+    if !config.server.protected_mode || from.is_loopback() || from == to {
+        return Ok(());
+    }
+    let found = join_all(members.into_iter().map(|member| is_at(member.rpc, from))).await;
+    if found.contains(&true) { Ok(()) } else { Err(PROTECTED) }
 }
 
-async fn is_at(address: &str, ip: IpAddr) -> bool {
+async fn is_at(address: String, ip: IpAddr) -> bool {
     lookup_host(address).await.is_ok_and(|mut all| all.any(|it| it.ip() == ip))
 }
 
@@ -107,4 +115,30 @@ pub(super) fn warnings(server: &Server, node: raft::NodeId) -> impl Iterator<Ite
         format!("the certificate of node {node} has expired, or will within two weeks; replace it")
     });
     plain.into_iter().chain(expiry)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// What this machine by its two addresses, that of a member, and a stranger hear.
+    async fn verdicts(config: &Config) -> Vec<Result<(), &'static str>> {
+        let (own, member) =
+            ([10, 0, 0, 1], Node { rpc: "10.0.0.2:16379".into(), ..Node::default() });
+        let judge = |from: [u8; 4]| judge_plain(config, from.into(), own.into(), [member.clone()]);
+        join_all([[127, 0, 0, 1], own, [10, 0, 0, 2], [10, 0, 0, 3]].map(judge)).await
+    }
+
+    #[tokio::test]
+    async fn without_tls_addresses_count_unless_a_proof_is_needed() {
+        let (mut config, all_but_strangers) =
+            (Config::default(), [Ok(()), Ok(()), Ok(()), Err(PROTECTED)]);
+        assert_eq!(verdicts(&config).await, all_but_strangers);
+        (config.tls.cluster, config.raft.allow_plain) = (true, true);
+        assert_eq!(verdicts(&config).await, all_but_strangers);
+        config.server.protected_mode = false;
+        assert_eq!(verdicts(&config).await, [Ok(()); 4]);
+        config.raft.allow_plain = false;
+        assert_eq!(verdicts(&config).await, [Err(NEEDS_PROOF); 4]);
+    }
 }
