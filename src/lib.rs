@@ -15,6 +15,7 @@ pub mod config;
 pub mod fault;
 pub mod identity;
 pub mod keyspace;
+mod members;
 pub mod node;
 pub mod router;
 pub mod server;

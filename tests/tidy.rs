@@ -82,7 +82,7 @@ fn commands_know_neither_network_nor_clock() {
 }
 
 /// What `src/` consists of: each knows some of those after it, and none before.
-const ROOMS: [&str; 18] = [
+const ROOMS: [&str; 19] = [
     "node",
     "cli",
     "admin",
@@ -95,6 +95,7 @@ const ROOMS: [&str; 18] = [
     "commands",
     "lua",
     "telemetry",
+    "members",
     "tls",
     "config",
     "identity",

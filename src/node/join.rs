@@ -9,92 +9,24 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use proto::node::v1::cluster_client::ClusterClient;
 use proto::node::v1::{JoinRequest, NodeInfo};
-use raft::{ClusterId, Node, NodeId, Peers, Purpose, Wire};
-use resp::{Reply, ReplyDecoder, ReplyError};
-use serde::Deserialize;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use raft::{ClusterId, Node, NodeId, Peers, Purpose};
 use tonic::{Code, Status};
 
 use crate::admin::Action;
 use crate::commands::feature_level;
-use crate::config::Live;
 use crate::identity::Identity;
 use crate::keyspace::level;
+use crate::members::{ANSWER_MAX, Caller, JoinError, Member, Members, ask_members};
 use crate::server::Server;
-use crate::tls::{self, Tls};
+use crate::tls;
 
-/// What `TALUS MEMBERS` says.
-#[derive(Debug, Deserialize)]
-struct Members {
-    cluster: String,
-    cluster_name: String,
-    leader: Option<NodeId>,
-    members: Vec<Member>,
-    /// The one that says so, where it is now.
-    #[serde(rename = "self")]
-    own: Option<Member>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Member {
-    id: NodeId,
-    rpc: String,
-}
-
-/// Why a cluster was not joined.
-#[derive(Debug)]
-pub(super) enum JoinError {
-    /// The leader refused, and will again.
-    Refused(String),
-    /// The node at this address wants a password that this one does not have.
-    Password(String),
-    /// One of two nodes does not accept the other's secret or certificate.
-    Stranger(String),
-    /// The cluster uses more than this version knows.
-    Outdated(String),
-    /// Nobody could be asked, or whoever was asked cannot say yes now.
-    NotNow(String),
-}
-
-impl std::fmt::Display for JoinError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Refused(reason)
-            | Self::Stranger(reason)
-            | Self::Outdated(reason)
-            | Self::NotNow(reason) => f.write_str(reason),
-            Self::Password(address) => {
-                write!(f, "{address} asks for a password that this node does not have (masterauth)")
-            }
-        }
-    }
-}
-
-impl From<String> for JoinError {
-    fn from(reason: String) -> Self {
-        Self::NotNow(reason)
-    }
-}
-
-/// How long one node may take to answer.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
 /// How long a node that is a member already waits to be told of which cluster others are.
 const PROBE_MAX: Duration = Duration::from_secs(1);
 /// Between two rounds of asking.
 const PAUSE: Duration = Duration::from_millis(200);
-
-/// Of the answer to `TALUS MEMBERS`; whoever sends more is no node.
-const ANSWER_BYTES_MAX: u64 = 1 << 20;
-
-/// This node as a Redis client of others.
-#[derive(Clone, Copy)]
-pub(super) struct Caller<'a> {
-    pub tls: &'a Tls,
-    pub live: &'a Live,
-}
 
 /// A node that asks for membership.
 pub(super) struct Joiner<'a> {
@@ -218,56 +150,6 @@ pub(super) async fn other_cluster(
     let named: Vec<_> = named.filter_map(|(address, of)| Some((address, of?))).collect();
     let is_right = named.iter().any(|(_, of)| *of == own);
     named.into_iter().next().filter(|_| !is_right)
-}
-
-async fn ask_members(address: &str, caller: Caller<'_>) -> Result<Members, JoinError> {
-    let asked = tokio::time::timeout(ANSWER_MAX, request_members(address, caller)).await;
-    match asked.map_err(|_| format!("{address}: no answer in time"))? {
-        Ok(Reply::Bulk(json)) => serde_json::from_slice(&json)
-            .map_err(|error| format!("{address}: not a node of Talus: {error}").into()),
-        Ok(Reply::Error(error)) if is_about_password(&error) => {
-            Err(JoinError::Password(address.to_owned()))
-        }
-        Ok(Reply::Error(error)) => Err(format!("{address}: {error}").into()),
-        Ok(_) => Err(format!("{address}: not a node of Talus").into()),
-        Err(why) if tls::is_refusal(&why) => Err(JoinError::Stranger(format!("{address}: {why}"))),
-        Err(error) => Err(format!("{address}: {error}").into()),
-    }
-}
-
-/// A password is told only to those who ask for one.
-async fn request_members(address: &str, caller: Caller<'_>) -> io::Result<Reply> {
-    const MEMBERS: [&str; 2] = ["TALUS", "MEMBERS"];
-    let stream = &mut caller.tls.connect_as_client(address).await?;
-    let reply = request(stream, &MEMBERS).await?;
-    match (&reply, &caller.live.peer_login()) {
-        (Reply::Error(error), Some([user, password])) if is_about_password(error) => {
-            match request(stream, &["AUTH", user, password]).await? {
-                Reply::Error(refused) => Ok(Reply::Error(refused)),
-                _ => request(stream, &MEMBERS).await,
-            }
-        }
-        _ => Ok(reply),
-    }
-}
-
-async fn request(stream: &mut dyn Wire, words: &[&str]) -> io::Result<Reply> {
-    let (mut decoder, mut bytes) = (ReplyDecoder::default(), BytesMut::new());
-    resp::encode_request(words, &mut bytes);
-    stream.write_all(&bytes.split()).await?;
-    stream.flush().await?;
-    let mut answer = stream.take(ANSWER_BYTES_MAX);
-    while answer.read_buf(&mut bytes).await.map_err(tls::explained)? > 0 {
-        if let Some(reply) = decoder.decode(&mut bytes).map_err(io::Error::other)? {
-            return Ok(reply);
-        }
-    }
-    Err(io::Error::other("the server closed; if that is a port of TLS, set tls.replication"))
-}
-
-fn is_about_password(error: &ReplyError) -> bool {
-    let text = error.to_string();
-    ["NOAUTH", "NOPERM", "WRONGPASS"].iter().any(|code| text.starts_with(code))
 }
 
 /// Looks behind `node.join` for voters that have not answered this process yet: all may have moved at once.

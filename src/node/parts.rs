@@ -20,12 +20,13 @@ use tokio::runtime::{Handle, Runtime};
 use tokio::sync::watch;
 
 use super::data_failure;
-use super::join::{self, Caller, JoinError, Joiner};
+use super::join::{self, Joiner};
 use crate::cli::Failure;
 use crate::clock::{LogClock, wall_clock_ms};
 use crate::config::{Config, Live};
 use crate::identity::{DataDir, Identity, Life, Marks};
 use crate::keyspace::{Home, Keyspace, Observer};
+use crate::members::Caller;
 use crate::router::{Broadcast, PackerLimits, Router, RouterContext, RouterLimits};
 use crate::server::{Observers, Pause, Replica, Server};
 use crate::telemetry::Metrics;
@@ -152,19 +153,8 @@ impl Parts {
 
     async fn join_any(&self, addresses: &[String], replica: bool) -> Result<Identity, Failure> {
         let joiner = Joiner::new(&self.peers, self.own_node(replica), self.caller());
-        joiner.join(addresses, JOIN_MAX).await.map_err(|error| {
-            let help = match error {
-                JoinError::Refused(_) => "a member that is gone: talus cluster remove ID",
-                JoinError::Password(_) => "set node.peer_password, or server.password on all nodes",
-                JoinError::Stranger(_) => {
-                    "all nodes need the same raft.secret_file, or tls.cluster and valid \
-                     certificates of one CA"
-                }
-                JoinError::Outdated(_) => "install the version that the members run",
-                JoinError::NotNow(_) => "name a reachable member: --join HOST:PORT",
-            };
-            Failure::new(format!("cannot join: {error}")).help(help)
-        })
+        let joined = joiner.join(addresses, JOIN_MAX).await;
+        joined.map_err(|error| Failure::new(format!("cannot join: {error}")).help(error.help()))
     }
 
     fn caller(&self) -> Caller<'_> {

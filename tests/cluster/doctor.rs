@@ -38,8 +38,9 @@ fn the_doctor_finds_what_is_wrong_and_leaves_no_trace() {
     let id = cluster.id(1);
     cluster.nodes[1].kill();
     finds_at(&cluster.nodes[0], &[], &["FAIL  quorum", &format!("talus cluster remove {id}")]);
-    let stranger = Node::start(cluster.dir(), &[]);
-    let join = ["--join", &stranger.address()];
+    let stranger = Node::start(cluster.dir(), &["--set=server.password=word"]);
+    let join = ["--join", &stranger.address(), "--set=node.peer_password=word"];
+    finds_at(&cluster.nodes[1], &join[..2], &["warn  join", "asks for a password"]);
     finds_at(&cluster.nodes[1], &join, &[&format!("node {id} of cluster"), "FAIL  join"]);
     cluster.nodes[1].restart();
     cluster.await_health();

@@ -12,6 +12,7 @@ mod node;
 
 use super::failure::Failure;
 use super::flags::Settings;
+use crate::config::Live;
 use clap::Args;
 use std::fmt;
 use std::process::ExitCode;
@@ -91,7 +92,7 @@ impl Doctor {
         let mut findings = vec![Finding::ok("settings", "are known, and fit together")];
         findings.extend(loaded.warnings.iter().map(|it| Finding::warning("settings", it, None)));
         findings.extend(machine::examine(&loaded.config));
-        findings.extend(node::examine(&loaded.config));
+        findings.extend(node::examine(&Live::new(loaded)));
         findings
     }
 }

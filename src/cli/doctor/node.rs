@@ -2,19 +2,17 @@
 
 use super::{Finding, cluster};
 use crate::cli::failure::data_failure;
-use crate::config::Config;
+use crate::config::{Config, Live};
 use crate::identity::{DataDir, DataError, Identity};
+use crate::members::{Caller, JoinError, ask_members};
 use crate::server::Barred;
 use crate::tls::Tls;
-use resp::Reply;
-use resp::client::Client;
-use std::io;
 use std::net::TcpListener;
 use std::path::Path;
-use std::time::Duration;
 
 /// Of a node that runs, its cluster is examined instead.
-pub fn examine(config: &Config) -> Vec<Finding> {
+pub fn examine(live: &Live) -> Vec<Finding> {
+    let config = &*live.config();
     let identity = match identity(Path::new(&config.node.data_dir)) {
         Ok(identity) => identity,
         Err(DataError::InUse(_)) => return cluster::examine(config),
@@ -22,8 +20,13 @@ pub fn examine(config: &Config) -> Vec<Finding> {
     };
     let mut findings = vec![data(identity.as_ref()), ports(config)];
     let mend = "`talus tls init` makes certificates, `openssl rand -hex 32` a secret";
-    findings.extend(Tls::check(config).err().map(|why| Finding::failure("tls", why, mend)));
-    findings.extend(config.node.join.0.iter().map(|at| member(config, at, identity.as_ref())));
+    match Tls::open(live.clone()) {
+        Ok(tls) => {
+            let ask = |at: &String| member(Caller { tls: &tls, live }, at, identity.as_ref());
+            findings.extend(config.node.join.0.iter().map(ask));
+        }
+        Err(why) => findings.push(Finding::failure("tls", why, mend)),
+    }
     findings
 }
 
@@ -61,15 +64,16 @@ fn ports(config: &Config) -> Finding {
     Finding::ok("ports", "are free")
 }
 
-fn member(config: &Config, address: &str, own: Option<&Identity>) -> Finding {
-    match (cluster_at(config, address), own.map(|own| own.cluster().to_string())) {
-        (Err(error), _) => {
+fn member(caller: Caller<'_>, address: &str, own: Option<&Identity>) -> Finding {
+    match (cluster_at(address, caller), own.map(|own| own.cluster().to_string())) {
+        (Err(JoinError::NotNow(why)), _) => {
             let mend = format!(
                 "start it, with a --bind that others reach; to try: redis-cli -u redis://{address} PING"
             );
-            Finding::warning("join", format!("{address} does not answer: {error}"), Some(mend))
+            Finding::warning("join", why, Some(mend))
         }
-        (Ok(Some(other)), Some(own)) if other != own => {
+        (Err(error), _) => Finding::warning("join", error.to_string(), Some(error.help().into())),
+        (Ok(other), Some(own)) if other != own => {
             let text = format!("{address} belongs to cluster {other}, the data here to {own}");
             Finding::failure("join", text, "join with an empty --data-dir, or go on without --join")
         }
@@ -77,14 +81,8 @@ fn member(config: &Config, address: &str, own: Option<&Identity>) -> Finding {
     }
 }
 
-/// None if whoever answers does not tell, as for want of a password, or is not asked for want of TLS.
-fn cluster_at(config: &Config, address: &str) -> io::Result<Option<String>> {
-    let mut client = Client::connect(address)?;
-    if config.tls.replication {
-        return Ok(None);
-    }
-    client.set_timeout(Some(Duration::from_secs(3)))?;
-    let Reply::Bulk(json) = client.request(&["TALUS", "MEMBERS"])? else { return Ok(None) };
-    let members: serde_json::Value = serde_json::from_slice(&json)?;
-    Ok(members["cluster"].as_str().map(String::from))
+fn cluster_at(address: &str, caller: Caller<'_>) -> Result<String, JoinError> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| error.to_string())?;
+    Ok(runtime.block_on(ask_members(address, caller))?.cluster)
 }
