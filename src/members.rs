@@ -105,7 +105,8 @@ pub async fn ask_members(address: &str, caller: Caller<'_>) -> Result<Members, J
 /// A password is told only to those who ask for one.
 async fn request_members(address: &str, caller: Caller<'_>) -> io::Result<Reply> {
     const MEMBERS: [&str; 2] = ["TALUS", "MEMBERS"];
-    let stream = &mut caller.tls.connect_as_client(address).await?;
+    let uses_tls = caller.live.now().tls.replication;
+    let stream = &mut caller.tls.as_client(tls::connect(address).await?, uses_tls).await?;
     let reply = request(stream, &MEMBERS).await?;
     match (&reply, &caller.live.peer_login()) {
         (Reply::Error(error), Some([user, password])) if is_about_password(error) => {

@@ -134,13 +134,12 @@ impl Tls {
         Ok(Box::new(nodes::accept(&self.keys.load_full(), stream).await?))
     }
 
-    /// Connects to the port at which a node serves Redis clients, over TLS if `tls.replication` says so.
+    /// Makes this node a Redis client on a connection, over TLS if that `is_wanted`.
     ///
     /// # Errors
-    /// When it cannot be reached, or has no certificate of a node.
-    pub async fn connect_as_client(&self, address: &str) -> io::Result<Box<dyn Wire>> {
-        let stream = connect(address).await?;
-        if !self.live.now().tls.replication {
+    /// When the server is gone, or has no certificate of the CA.
+    pub async fn as_client(&self, stream: TcpStream, is_wanted: bool) -> io::Result<Box<dyn Wire>> {
+        if !is_wanted {
             return Ok(Box::new(stream));
         }
         Ok(Box::new(nodes::dial_as_client(&self.keys.load_full(), stream).await?))
@@ -177,7 +176,11 @@ impl Tls {
     }
 }
 
-async fn connect(address: &str) -> io::Result<TcpStream> {
+/// A connection to another node, without TLS yet.
+///
+/// # Errors
+/// When it is not reached soon.
+pub async fn connect(address: &str) -> io::Result<TcpStream> {
     let limit = PeerOptions::default().connect_timeout;
     let stream = tokio::time::timeout(limit, TcpStream::connect(address)).await??;
     stream.set_nodelay(true).map(|()| stream)

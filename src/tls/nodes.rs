@@ -15,6 +15,8 @@
 //! * The secret is never sent. A proof is its HMAC of the prover's side and of a value that TLS derives
 //!   for this connection (RFC 5705). So it cannot be replayed, reflected, or relayed by somebody between.
 //! * Whoever only connects gets no proof from which to guess the secret.
+//! * What begins like a request of RESP is refused, whatever the certificate: MIGRATE shows this node's to any port
+//!   that a client names, and goes on with that client's bytes.
 
 use std::io;
 use std::sync::Arc;
@@ -110,6 +112,10 @@ impl<'k> Meeting<'k> {
     }
 
     fn judge(&self, side: &[u8], proofs: &[u8]) -> Result<(), String> {
+        // The `*` of RESP stands for a length of 42.
+        if !proofs.len().is_multiple_of(PROOF_BYTES) {
+            return Err("it is no node".into());
+        }
         let claim = self.claim(side);
         let is_proven = |secret| {
             proofs.chunks(PROOF_BYTES).any(|proof| hmac::verify(secret, &claim, proof).is_ok())

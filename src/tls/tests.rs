@@ -102,6 +102,23 @@ async fn somebody_between_two_nodes_cannot_pass_a_proof_on() {
     assert_eq!([said(dialled), said(accepted)], refused("wrong cluster secret"));
 }
 
+#[tokio::test]
+async fn a_client_cannot_borrow_the_certificate_of_its_node() {
+    use tokio::io::AsyncWriteExt;
+    let ours = Authority::generate().expect("a CA");
+    let (node, (near, far)) =
+        (with_certificate(&Holder::Node("a"), &ours, &ours, None), pair().await);
+    let migrate = async {
+        // Zeros are verdicts that agree; calls of gRPC could follow them.
+        let mut request = bytes::BytesMut::new();
+        resp::encode_request(&[&b"AUTH"[..], &[0; 99]], &mut request);
+        let mut stream = nodes::dial_as_client(&node, near).await?;
+        stream.write_all(&request).await.map(|()| stream)
+    };
+    let (_open, accepted) = tokio::join!(migrate, nodes::accept(&node, far));
+    assert_eq!(said(accepted), "it is no node");
+}
+
 #[test]
 fn files_that_are_of_no_use_are_named() {
     let [one, other] = [(); 2].map(|()| Authority::generate().expect("a CA"));

@@ -146,6 +146,24 @@ fn a_cluster_speaks_nothing_but_tls() {
 }
 
 #[test]
+fn migrate_and_replicaof_speak_tls() {
+    let dir = tempfile::tempdir().unwrap();
+    let ours = Files::init(dir.path().join("ours"), &["a", "b"]);
+    let theirs = Files::init(dir.path().join("theirs"), &["c"]);
+    let start = |files: &Files, host| files.start(dir.path(), host, &["--set=tls.auth_clients=no"]);
+    let (source, target, stranger) = (start(&ours, "a"), start(&ours, "b"), start(&theirs, "c"));
+    let say = |node: &Node, request: &str| ask(&mut ours.connect(node), request).unwrap();
+    let migrate = |port: u16| say(&source, &format!("MIGRATE 127.0.0.1 {port} k 0 20000"));
+    until("a key", || say(&source, "SET k v") == "+OK");
+    assert!(migrate(stranger.port).starts_with("-IOERR error or timeout connecting"));
+    until("a leader", || say(&target, "EXISTS k") == ":0");
+    assert_eq!(migrate(target.port), "+OK");
+    assert_eq!([&source, &target].map(|node| say(node, "EXISTS k")), [":0", ":1"]);
+    assert_eq!(say(&source, &format!("REPLICAOF 127.0.0.1 {}", target.port)), "+OK");
+    until("the key", || say(&source, "EXISTS k") == ":1");
+}
+
+#[test]
 fn certificates_are_replaced_without_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let old = Files::init(dir.path().join("old"), &["a", "--days=13"]);

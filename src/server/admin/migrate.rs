@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use proto::log::v1::{Item, Request, Watch};
+use raft::Wire;
 use resp::{Reply, ReplyError, encode_request};
 use storage::{Kind, View};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -62,7 +63,7 @@ pub async fn migrate(
     if dumped.is_empty() {
         return Ok(Reply::simple("NOKEY"));
     }
-    let mut target = Target::connect(migration).await?;
+    let mut target = Target::connect(server, migration).await?;
     let (mut outcome, mut deletions) = (Ok(()), Vec::new());
     for key in dumped {
         match target.ask(&key.restore(migration.replaces)).await? {
@@ -131,19 +132,20 @@ fn check_deleted(reply: Reply) -> Result<(), ReplyError> {
 
 /// The server that gets the keys.
 struct Target {
-    stream: BufReader<TcpStream>,
+    stream: BufReader<Box<dyn Wire>>,
     timeout: Duration,
 }
 
 impl Target {
-    /// Logs in, and selects the database.
-    async fn connect(migration: &Migration) -> Result<Self, ReplyError> {
+    /// Logs in, and selects the database. As in Redis, `tls-cluster` says whether it speaks TLS.
+    async fn connect(server: &Server, migration: &Migration) -> Result<Self, ReplyError> {
         let timeout = Duration::from_millis(migration.timeout_ms).min(TIMEOUT_MAX);
         let connecting = async {
             let stream = TcpStream::connect((migration.host.as_str(), migration.port)).await?;
-            stream.set_nodelay(true).map(|()| BufReader::new(stream))
+            stream.set_nodelay(true)?;
+            server.tls.as_client(stream, server.config.config().tls.cluster).await
         };
-        let stream = within(timeout, "connecting", connecting).await?;
+        let stream = BufReader::new(within(timeout, "connecting", connecting).await?);
         let mut target = Self { stream, timeout };
         if !migration.login.is_empty() {
             target.ask(&[&["AUTH".into()], &migration.login[..]].concat()).await??;
@@ -159,6 +161,7 @@ impl Target {
         for piece in encoded.chunks(PIECE_BYTES) {
             within(self.timeout, "writing", self.stream.write_all(piece)).await?;
         }
+        within(self.timeout, "writing", self.stream.flush()).await?;
         let (mut input, mut line) = ((&mut self.stream).take(LINE_BYTES_MAX), String::new());
         within(self.timeout, "reading", input.read_line(&mut line)).await?;
         match line.strip_suffix("\r\n").and_then(|line| line.split_at_checked(1)) {
