@@ -50,15 +50,16 @@ pub(super) async fn on_demand(
 
 /// Verifies one range after the other whenever this node leads, for as long as it runs.
 pub(super) async fn regularly(server: Arc<Server>) {
-    const TICK: Duration = Duration::from_millis(250);
+    let mut settings = server.config.changes();
     // Not always from the first slot, or nodes that are restarted often would never come to the last.
     let (mut first, mut last_time) = (rand::random::<u16>() % SLOTS, crate::clock::now());
     loop {
-        sleep(TICK).await;
         let interval = server.config.config().raft.verify_interval_s.duration();
         let ranges = interval.as_secs().min(RANGES_MAX) as u16;
-        if ranges == 0 || last_time.elapsed() < interval / u32::from(ranges) {
-            continue;
+        let left = (interval / u32::from(ranges.max(1))).saturating_sub(last_time.elapsed());
+        tokio::select! {
+            () = sleep(left), if ranges > 0 => {}
+            _ = settings.changed() => continue,
         }
         let slots = first..SLOTS.min(first + SLOTS.div_ceil(ranges));
         (first, last_time) = (slots.end % SLOTS, crate::clock::now());

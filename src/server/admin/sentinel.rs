@@ -14,8 +14,8 @@ use super::place::{DOWN_AFTER, Member, Place};
 use crate::commands::verbs::{Question, SentinelVerb};
 use crate::server::Server;
 
-/// Between two looks for something to announce.
-const PERIOD: Duration = Duration::from_millis(50);
+/// Between two looks for who has become silent; other changes are heard of at once.
+const PERIOD: Duration = Duration::from_millis(500);
 
 type Facts = Vec<(&'static str, String)>;
 
@@ -155,13 +155,24 @@ pub async fn announce_changes(server: Arc<Server>) {
     let name = server.config.now().server.sentinel_name.clone();
     let mut before = Place::of(&server.replica.load());
     loop {
-        tokio::time::sleep(PERIOD).await;
-        let now = Place::of(&server.replica.load());
+        let replica = server.replica.load_full();
+        let mut status = replica.consensus.watch();
+        let leader = status.borrow_and_update().leader;
+        // Who has just been elected has heard from nobody yet, and would call itself down.
+        let now = match leader.is_some() && leader != before.leader {
+            true => Place::after_election(&replica).await,
+            false => Place::of(&replica),
+        };
+        drop(replica);
         if now.leader().is_some() {
             for (channel, message) in changes(&before, &now, &name) {
                 server.announce(channel, message);
             }
             before = now;
+        }
+        tokio::select! {
+            Ok(()) = status.changed() => {}
+            () = tokio::time::sleep(PERIOD) => {}
         }
     }
 }
