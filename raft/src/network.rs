@@ -25,7 +25,7 @@ use proto::node::v1 as wire;
 use proto::node::v1::consensus_client::ConsensusClient;
 use tokio::sync::oneshot;
 use tonic::transport::Channel;
-use tonic::{Code, Status};
+use tonic::{Code, Status, Streaming};
 
 use crate::convert::{
     entry_out, entry_size, log_id_in, required_vote, some_log_id_in, some_log_id_out, vote_in,
@@ -141,7 +141,7 @@ pub(crate) struct Client {
     logged: Node,
     /// Where it was after so many moves of members.
     connection: Option<(u64, ConsensusClient<Channel>)>,
-    heartbeats: Calls<wire::AppendRequest, wire::AppendReply>,
+    heartbeats: Calls<wire::AppendRequest, Streaming<wire::AppendReply>>,
     peers: Peers,
     options: Arc<Options>,
     growth: Arc<Growth>,

@@ -113,7 +113,7 @@ pub(crate) struct Rounds<S: StateMachine> {
 }
 
 /// The way to the leader.
-type Indexes = Calls<wire::ReadIndexRequest, wire::ReadIndexReply>;
+type Indexes = Calls<wire::ReadIndexRequest, tonic::Streaming<wire::ReadIndexReply>>;
 
 /// What a round found out.
 enum Round {

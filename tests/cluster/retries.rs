@@ -67,6 +67,32 @@ fn a_write_of_unknown_outcome_is_settled_by_its_retry() {
 }
 
 #[test]
+fn a_retry_in_an_evicted_session_is_refused_and_not_applied() {
+    const SESSIONS_MAX: usize = 16_384;
+    let cluster = Cluster::start(2);
+    let [mut idle, mut busy] = [0, 1].map(|node| at_level(&cluster.nodes[node], "linearizable"));
+    for (client, count) in [(&mut idle, 1), (&mut busy, 2)] {
+        text(say(client, "CLIENT SESSION NEW"));
+        assert_eq!(numbered(client, 1, &["INCR n"]), Reply::Integer(count));
+    }
+    // Side by side, so that they share entries of the log.
+    let mut others = Vec::from_iter((0..128).map(|_| cluster.nodes[0].client().unwrap()));
+    for round in 0..SESSIONS_MAX / others.len() {
+        for client in &mut others {
+            client.send(&["CLIENT", "SESSION", "NEW"]).and_then(|()| client.flush()).unwrap();
+        }
+        others.iter_mut().for_each(|client| drop(text(client.receive().unwrap())));
+        if round == 64 {
+            assert_eq!(numbered(&mut busy, 2, &["INCR n"]), Reply::Integer(3));
+        }
+    }
+    assert_refused(numbered(&mut idle, 1, &["INCR n"]), "NOSESSION");
+    assert_eq!(numbered(&mut busy, 1, &["INCR n"]), Reply::Integer(2));
+    assert_eq!(say(&mut idle, "GET n"), Reply::bulk("3"));
+    cluster.assert_equal_digests();
+}
+
+#[test]
 fn nothing_is_written_in_a_session_that_could_not_be_repeated() {
     let cluster = Cluster::start(1);
     let mut client = cluster.nodes[0].client().unwrap();

@@ -99,6 +99,26 @@ async fn reads_are_linearizable_on_every_node() {
     assert!(many.iter().all(Result::is_ok));
 }
 
+/// A follower may apply an entry, and show it, before the leader does.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_read_under_the_lease_waits_for_all_that_a_follower_may_have_shown() {
+    let nodes = three(Options::default()).await;
+    let position = leader(&nodes).await;
+    let (leader, follower) = (&nodes[position], &nodes[(position + 1) % 3]);
+    leader.write("x").await.expect("written");
+    eventually("the follower to have it", || follower.items().len() == 1).await;
+    let shown = follower.consensus.read_index().await.expect("a barrier");
+    let leased = loop {
+        leader.consensus.read_index().await.expect("a barrier");
+        // On a busy machine the lease may be over at once.
+        if let Some(index) = leader.consensus.leased_index() {
+            break index;
+        }
+    };
+    assert!(leased >= shown, "{leased} is before {shown}");
+    assert_eq!(follower.consensus.leased_index(), None);
+}
+
 /// Nobody writes meanwhile, so nothing is applied that would tell how far the state is.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_follower_that_has_everything_reads_after_a_restart() {
