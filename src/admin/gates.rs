@@ -89,6 +89,8 @@ fn login(address: SocketAddr, encoded: &[u8]) -> Option<Login> {
 fn right_to(request: &Request) -> Right {
     match request.uri().path() {
         _ if !reads(request) => Right::Change,
+        // Writes wait for it, and every replica reads all its data.
+        "/v1/digest" => Right::Change,
         "/v1/config" => Right::SeeSettings,
         _ => Right::Look,
     }

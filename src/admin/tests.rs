@@ -299,6 +299,7 @@ async fn without_a_token_others_than_this_machine_need_a_user_with_the_right() {
         (there, "db", "", "GET", "/health/ready", 200),
         (there, "db", ANN, "GET", "/metrics", 200),
         (there, "db", ANN, "GET", "/v1/config", 403),
+        (there, "db", ANN, "GET", "/v1/digest", 403),
         (there, "db", ANN, "POST", "/v1/snapshot", 403),
     ] {
         let request = axum::extract::Request::builder().method(method).uri(path);
