@@ -19,6 +19,9 @@ use super::shape::{self, Odd};
 use super::{Case, Finding};
 use crate::history::{History, Operation, Value};
 
+/// Clocks that are set right jump, too. The cluster follows when its nodes have compared them, within this time.
+const CLOCKS_AGREED: Duration = Duration::from_secs(1);
+
 /// Checks operations `acquire`, `release` and `store` of locks that are leased for so long.
 pub fn check(history: &History, lease: Duration) -> Finding {
     Case::run("lock", |case| {
@@ -129,7 +132,7 @@ fn holdings<'a>(history: &'a History, acquired: &'a Claims<'a>) -> Result<Holdin
 fn exclusive(history: &History, held: &[Holding<'_>], lease: Duration, case: &mut Case) {
     let clocks = faults::of(history);
     let clocks = clocks.iter().filter(|fault| fault.name == "clock");
-    let clocks = Times::of(clocks, Duration::ZERO);
+    let clocks = Times::of(clocks, CLOCKS_AGREED);
     let time = |index: usize| history.events[index].time;
     let certain = u64::try_from(lease.as_nanos() / 2).unwrap_or(u64::MAX);
     for (place, later) in held.iter().enumerate() {
