@@ -150,13 +150,13 @@ pub const MUTANTS: &[Mutant] = &[
     mutant(
         "lease-not-revoked",
         "a leader keeps its lease when it hands over",
-        job("lease", &["transfer", "delay"], 3, 60),
+        job("lease", &["transfer"], 3, 60),
         &["counter"],
     ),
     mutant(
         "lease-outlives-promise",
         "a lease lasts longer than its voters wait",
-        job("lease", &["partition", "pause"], 3, 60),
+        job("lease", &["partition"], 3, 60),
         &["counter"],
     ),
     mutant(

@@ -15,6 +15,9 @@ use std::collections::BTreeMap;
 const STEP_MAX: i64 = 1 << 40;
 /// Longer than a heartbeat, shorter than any fault.
 const BOUND_MS: i64 = 300;
+/// Under leases so many processes only read, each at a node of its own. Who also writes waits at a leader that is cut
+/// off, and asks nothing while its lease should end.
+const READERS: u64 = 3;
 
 /// See the module.
 #[derive(Debug)]
@@ -34,8 +37,8 @@ pub enum Counter {
 }
 
 impl Workload for Counter {
-    fn next(&self, _process: u64, rng: &mut ChaCha8Rng) -> Invocation {
-        if rng.random_bool(0.3) {
+    fn next(&self, process: u64, rng: &mut ChaCha8Rng) -> Invocation {
+        if rng.random_bool(0.3) || (matches!(self, Self::Lease) && process < READERS) {
             let is_bounded = matches!(self, Self::Bounded);
             return Invocation::new(
                 "read",
