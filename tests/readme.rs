@@ -1,10 +1,11 @@
-//! README's commands, typed one after the other as a newcomer would.
+//! The commands of README and `docs/`, typed one after the other as a newcomer would.
 //!
 //! They run in a directory and, where the machine allows it, in a network of their own, so that ports
 //! such as 6379 are free. What serves goes on in the background, as if in another terminal.
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
-use std::fs::{File, read_to_string, write};
+use std::collections::BTreeSet;
+use std::fs::{File, read_dir, read_to_string, write};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -46,9 +47,11 @@ serve() {
 set -v
 "#;
 
-/// The lines of README's code blocks, without their comments.
+/// The lines of all code blocks, without their comments.
 fn commands() -> Vec<String> {
-    let text = read_to_string("README.md").unwrap();
+    let docs = BTreeSet::from_iter(read_dir("docs").unwrap().map(|page| page.unwrap().path()));
+    let pages = std::iter::once("README.md".into()).chain(docs);
+    let text: String = pages.map(|page| read_to_string(page).unwrap()).collect();
     let blocks = text.split("\n```").skip(1).step_by(2);
     let lines = blocks.flat_map(|block| block.lines().skip(1));
     lines.map(|line| line.split(" #").next().unwrap().trim_end().to_owned()).collect()
