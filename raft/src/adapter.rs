@@ -72,6 +72,19 @@ impl<S: StateMachine> Adapter<S> {
         answer.await.map_err(|_| stopped())?
     }
 
+    /// Works on the files of a snapshot once there is room for it.
+    async fn with_room<T: Send + 'static>(
+        &self,
+        dir: SnapshotDir,
+        work: fn(&Snapshots, SnapshotDir) -> io::Result<T>,
+    ) -> io::Result<T> {
+        let attempt = || {
+            let (snapshots, dir) = (Arc::clone(&self.snapshots), dir.clone());
+            blocking(move || work(&snapshots, dir))
+        };
+        self.snapshots.with_room(attempt).await
+    }
+
     async fn hand_over(&mut self, batch: &mut Batch<S>) -> io::Result<()> {
         let Batch { entries, responders, ids, bytes } = std::mem::take(batch);
         if entries.is_empty() {
@@ -180,9 +193,10 @@ impl<S: StateMachine> RaftStateMachine<Types<S>> for Adapter<S> {
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, dir: SnapshotDir) -> io::Result<()> {
-        let snapshots = Arc::clone(&self.snapshots);
-        let copy = blocking(move || snapshots.adopt(dir)).await?;
-        let record = self.ask(|reply| Job::Install(copy, reply)).await?;
+        let dir = self.with_room(dir, Snapshots::adopt).await?;
+        let copy = self.with_room(dir, |snapshots, dir| snapshots.copy(&dir)).await?;
+        let install = || self.ask(|reply| Job::Install(copy.clone(), reply));
+        let record = self.snapshots.with_room(install).await?;
         let snapshots = Arc::clone(&self.snapshots);
         blocking(move || snapshots.installed()).await?;
         let applied = record.as_ref().map(Applied::decode).transpose()?;

@@ -437,6 +437,7 @@ impl<S: StateMachine> Consensus<S> {
     /// handed over before.
     pub async fn shutdown(&self) {
         let _ = self.0.raft.shutdown().await;
+        self.0.receiver.close();
         let worker = self.0.worker.lock().take();
         if let Some(ended) = worker {
             let _ = ended.await;

@@ -62,6 +62,7 @@ pub trait StateMachine: Send + 'static {
     fn applied_in(dir: &Path) -> io::Result<Option<Bytes>>;
 
     /// Replaces the state by the checkpoint in `dir`, which may be consumed. After a crash either
-    /// the old or the new state is found, whole.
+    /// the old or the new state is found, whole. [`io::ErrorKind::StorageFull`] leaves the state and
+    /// `dir` as they were, and is no fault: it is tried again.
     fn install(&mut self, dir: &Path) -> io::Result<()>;
 }

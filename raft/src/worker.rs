@@ -29,6 +29,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use crate::beside;
 use crate::machine::{Checkpointer, Committed, StateMachine};
 use crate::record::Applied;
+use crate::snapshot::lacks_room;
 use crate::stage::{OnStage, Stage};
 use crate::tasks::Tasks;
 use crate::types::{LogId, StoredMembership, Types};
@@ -144,7 +145,11 @@ impl<S: StateMachine> Applier<S> {
             Job::Apply(chunk) => self.apply(chunk),
             Job::Applied(reply) => answer(reply, self.publish()),
             Job::Checkpointer(reply) => answer(reply, self.machine.checkpointer()),
-            Job::Install(dir, reply) => answer(reply, self.install(dir)),
+            Job::Install(dir, reply) => {
+                // Who asked tries again.
+                let answered = answer(reply, self.install(dir));
+                if lacks_room(&answered) { Ok(()) } else { answered }
+            }
         }
     }
 
@@ -281,11 +286,11 @@ async fn run<S: StateMachine>(
 ) -> io::Result<()> {
     let log = Arc::clone(&applier.lock().log);
     while let Some(job) = queue.recv().await {
-        let flushed = match job.needs() {
-            Some(last) if !log.has(last) => log.reached(last).await,
-            _ => Ok(()),
-        };
-        guarded(on_fault, || flushed.and_then(|()| applier.lock().serve(job)))?;
+        if let Some(last) = job.needs().filter(|last| !log.has(*last)) {
+            // A log that has failed tells the node itself; one that was closed is no fault.
+            log.reached(last).await?;
+        }
+        guarded(on_fault, || applier.lock().serve(job))?;
         waiting.fetch_sub(1, Ordering::Release);
     }
     Ok(())

@@ -118,7 +118,7 @@ impl Home {
     }
 
     fn open_in(&self, dir: &Path) -> io::Result<Arc<Store>> {
-        let store = Store::open(dir, &self.options, &self.shared).map_err(fault)?;
+        let store = Store::open(dir, &self.options, &self.shared).map_err(unless_full)?;
         level::check(store.level())?;
         Ok(store)
     }
@@ -184,8 +184,8 @@ fn fault(error: storage::Error) -> io::Error {
     io::Error::other(error)
 }
 
-/// Why there is no checkpoint; consensus goes on if it is for want of room.
-fn not_taken(error: storage::Error) -> io::Error {
+/// A fault, unless it is for want of room: consensus outlives that where checkpoints are made or installed.
+fn unless_full(error: storage::Error) -> io::Error {
     if error.lacks_room() {
         io::Error::new(io::ErrorKind::StorageFull, error)
     } else {
@@ -529,7 +529,7 @@ impl StateMachine for Keyspace {
 
     fn checkpointer(&mut self) -> io::Result<raft::Checkpointer> {
         let store = self.current.load_full();
-        Ok(Box::new(move |dir| store.checkpoint(dir).map_err(not_taken)))
+        Ok(Box::new(move |dir| store.checkpoint(dir).map_err(unless_full)))
     }
 
     fn applied_in(dir: &Path) -> io::Result<Option<Bytes>> {

@@ -1,4 +1,4 @@
-//! Keeps the disk from running out, which holds the store up, and stops the node once its log needs another file.
+//! Keeps the disk from running out, which holds the store and the log up.
 //!
 //! Consensus is told how much room there is, and tells the other members; from that follows whether the data may grow
 //! ([`raft::Consensus::lacks_room`]). While room is short, what was deleted is compacted away at once, and a leader
@@ -33,6 +33,7 @@ pub(super) fn start(server: &Arc<Server>) {
     measure(server);
     tokio::spawn(compact(Arc::clone(server)));
     tokio::spawn(hand_over(Arc::clone(server)));
+    tokio::spawn(resign(Arc::clone(server)));
     let server = Arc::clone(server);
     tokio::spawn(async move {
         loop {
@@ -58,7 +59,7 @@ pub(super) fn release_reserve_if_needed(config: &Config, is_awaited: bool) -> Op
 fn measure(server: &Server) {
     let (replica, config) = (server.replica.load(), server.config.config());
     let store = replica.current.load();
-    let is_stuck = store.awaits_room();
+    let is_stuck = store.awaits_room() || replica.wal.awaits_room();
     let Some(disk) = release_reserve_if_needed(&config, is_stuck) else { return };
     let dir = Path::new(&config.node.data_dir);
     let min = config.storage.disk_free_min.of(Bytes(disk.bytes)).0;
@@ -142,6 +143,17 @@ async fn hand_over(server: Arc<Server>) {
             && let Err(error) = consensus.transfer_leader(Some(roomy)).await
         {
             tracing::warn!(%error, "this node leads on, although its disk is full");
+        }
+    }
+}
+
+/// A leader whose log waits applies nothing, not even what deletes, and so cannot hand over either.
+async fn resign(server: Arc<Server>) {
+    loop {
+        sleep(PAUSE).await;
+        let replica = server.replica.load_full();
+        if replica.wal.awaits_room() {
+            replica.consensus.resign_for_room().await;
         }
     }
 }

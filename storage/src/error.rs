@@ -2,7 +2,7 @@
 //!
 //! [`Error::WrongType`], [`Error::TooLong`] and [`Error::TooMuch`] answer a client and change nothing.
 //! Everything else is a reason for this node to stop: a replica that goes on after a fault may differ
-//! from the others. Only a checkpoint that [lacks room](Error::lacks_room) may be tried again.
+//! from the others. Only making or opening a checkpoint may be tried again, if it [lacks room](Error::lacks_room).
 
 /// Result of everything in this crate.
 pub type Result<T, E = Error> = std::result::Result<T, E>;

@@ -228,3 +228,56 @@ fn a_compaction_that_loses_its_room_is_tried_again() {
     });
     assert_recovers(&mut machines, tally);
 }
+
+/// Has the log of a node need another file. Requests that add nothing are taken on any disk, and the last one waits.
+fn fill_log(node: &Node) {
+    let (mut client, key) = (node.client().unwrap(), vec![b'k'; 50_000]);
+    let (begun, said) = (Instant::now(), node.log().len());
+    while !node.log()[said..].contains("the log waits for room") {
+        assert!(begun.elapsed() < Duration::from_secs(40), "the log has room");
+        client.request(&[b"DEL", &key[..]]).unwrap();
+    }
+}
+
+const WITHOUT_RESERVE: [&str; 2] =
+    ["--set=storage.disk_reserve_bytes=0", "--set=raft.write_timeout_ms=1000"];
+
+#[test]
+fn a_leader_whose_log_gets_no_file_keeps_nobody_from_deleting() {
+    let Some(machines) = Machines::with(3, MEGABYTES, &WITHOUT_RESERVE) else { return };
+    let cluster = &machines.cluster;
+    // The others are short of room, too, so it does not hand over in good time.
+    for node in &cluster.nodes {
+        assert_eq!(node.say("CONFIG SET storage.disk_free_min 360mb"), "OK");
+    }
+    cluster
+        .wait_for("refusals", |c| c.nodes.iter().all(|it| is_refusal(&it.ask(&["SET", "k", "v"]))));
+    let nodes = machines.by_role();
+    let (full, other) = (&cluster.nodes[nodes[0]], &cluster.nodes[nodes[1]]);
+    while_all_is_taken(&machines.disks[nodes[0]], u64::MAX, || {
+        fill_log(full);
+        cluster.wait_for("a deletion", |_| other.ask(&["DEL", "k"]) == Reply::Integer(0));
+    });
+    cluster.wait_for("it to go on", |_| full.ask(&["DEL", "k"]) == Reply::Integer(0));
+    cluster.assert_equal_digests();
+}
+
+#[test]
+fn a_log_that_gets_no_file_waits_for_one_and_can_be_stopped() {
+    let Some(mut machines) = Machines::with(1, MEGABYTES, &WITHOUT_RESERVE) else { return };
+    let tally = write(&machines.cluster.nodes[0], "first", 20);
+    while_all_is_taken(&machines.disks[0], u64::MAX, || {
+        let node = &machines.cluster.nodes[0];
+        fill_log(node);
+        assert_found(&node.address(), std::slice::from_ref(&tally));
+    });
+    assert_recovers(&mut machines, tally);
+    let node = &mut machines.cluster.nodes[0];
+    let tally = write(node, "second", 20);
+    while_all_is_taken(&machines.disks[0], u64::MAX, || {
+        fill_log(node);
+        assert_eq!(node.stop(), Some(0), "{}", node.log());
+    });
+    node.restart();
+    assert_found(&node.address(), &[tally]);
+}

@@ -100,8 +100,9 @@ impl Housekeeper {
             // A failed or closed log needs no housekeeping.
             Err(LogError::Failed(_) | LogError::Closed) => None,
             // A full disk may have room later.
-            Err(error @ LogError::Io { .. }) => {
-                tracing::warn!(%error, "housekeeping of the log failed, will try again");
+            Err(LogError::Io { action, source, .. }) => {
+                // Without the name, which is another each time: repetitions are counted.
+                tracing::warn!("cannot {action} a file of the log, and will try again: {source}");
                 Some(RETRY)
             }
             Err(damage) => {

@@ -20,6 +20,7 @@
 //! * Damage to what was durable is never passed over: the log does not open, and names the file
 //!   and the offset.
 //! * After an error of the disk the log is dead: every call fails, and the node is told to stop.
+//!   Only want of room is waited out (`room`).
 
 mod chunk;
 mod disk;
@@ -28,6 +29,7 @@ mod housekeeping;
 mod index;
 mod record;
 mod recovery;
+mod room;
 mod segment;
 mod shard;
 mod state;

@@ -16,10 +16,11 @@
 //!   (or with the start record of its segment), so a marker proves that everything before it in
 //!   its segment, and every earlier segment, was durable when it was written.
 //! * A chunk lies in one segment.
-//! * After the first error nothing is written any more, and every later call fails.
+//! * After the first error nothing is written any more, and every later call fails. Want of room is waited out.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
@@ -231,6 +232,7 @@ pub(super) struct Writer {
     pub(super) housekeeping: Signal,
     pub(super) progress: watch::Sender<Progress>,
     pub(super) counters: Counters,
+    pub(super) awaits_room: AtomicBool,
     pub(super) options: WalOptions,
 }
 
@@ -274,6 +276,7 @@ impl Writer {
             housekeeping: Signal::default(),
             progress: watch::Sender::new(Progress { durable: end, failed: false }),
             counters,
+            awaits_room: AtomicBool::new(false),
             options,
         }
     }
@@ -371,6 +374,16 @@ impl Writer {
         if core.failed.is_some() || core.closing { Err(core.ended()) } else { Ok(core) }
     }
 
+    /// Fails once nothing can be queued any more.
+    pub(super) fn check(&self) -> Result<()> {
+        self.usable().map(drop)
+    }
+
+    /// Whether somebody relies on the log.
+    pub(super) fn is_open(&self) -> bool {
+        self.core.lock().open
+    }
+
     /// Why nothing more becomes durable, once that is so.
     pub(super) fn ended(&self) -> LogError {
         self.core.lock().ended()
@@ -383,7 +396,7 @@ impl Writer {
             None => self.wake_from(core),
             Some((segment, chunk)) => {
                 drop(core);
-                self.write(&segment, chunk);
+                self.persist(write(segment, &chunk), chunk);
                 self.wake();
             }
         }
@@ -426,10 +439,7 @@ impl Writer {
     /// The writer thread, or its turn.
     pub(super) fn run(&self) {
         while let Some(chunk) = self.next_chunk() {
-            match self.segment(chunk.segment) {
-                Ok(segment) => self.write(&segment, chunk),
-                Err(error) => self.fail(error, chunk.waiters),
-            }
+            self.persist(self.with_room(|| write(self.segment(chunk.segment)?, &chunk)), chunk);
         }
     }
 
@@ -478,9 +488,9 @@ impl Writer {
         core.asleep = false;
     }
 
-    /// Makes a chunk durable, or the log fail, and tells who waits for it.
-    fn write(&self, segment: &Segment, chunk: Chunk) {
-        match persist(segment, &chunk) {
+    /// Makes a chunk that was written durable, or the log fail, and tells who waits for it.
+    fn persist(&self, written: Result<Written>, chunk: Chunk) {
+        match written.and_then(sync) {
             Ok(took) => self.finish(chunk, took),
             Err(error) => self.fail(error, chunk.waiters),
         }
@@ -525,7 +535,8 @@ impl Writer {
             waiters.append(&mut core.chunk.waiters);
             let first = core.failed.is_none();
             core.failed.get_or_insert(error.clone());
-            first && core.open
+            // A log that is closed while it waits for room has promised nothing of what is left.
+            first && core.open && !matches!(error, LogError::Closed)
         };
         self.notify();
         self.progress.send_modify(|progress| progress.failed = true);
@@ -539,10 +550,18 @@ impl Writer {
     }
 }
 
-fn persist(segment: &Segment, chunk: &Chunk) -> Result<Duration> {
+/// Where a chunk was written, and when that began.
+type Written = (Arc<Segment>, Instant);
+
+fn write(segment: Arc<Segment>, chunk: &Chunk) -> Result<Written> {
     let began = Instant::now();
     let written = segment.file.write_at(&chunk.bytes, chunk.offset);
     written.map_err(LogError::io("write", &segment.name))?;
+    Ok((segment, began))
+}
+
+/// Returns how long the write and the sync took.
+fn sync((segment, began): Written) -> Result<Duration> {
     let synced = if Mutant::AckBeforeFsync.is_on() { Ok(()) } else { segment.file.sync() };
     if !Mutant::FsyncErrorIgnored.is_on() {
         synced.map_err(LogError::io("sync", &segment.name))?;

@@ -84,6 +84,16 @@ impl<S: StateMachine> Consensus<S> {
         2 * self.voters_with(fits).len() > self.inner().status.borrow().voters.len()
     }
 
+    /// Leaves it to the others to elect a leader, if this node is that and a majority has not run out of room. It
+    /// leads no more at once, but returns only when its log has taken that down.
+    pub async fn resign_for_room(&self) {
+        let has_some = |room| room != Room::Exhausted;
+        let other = self.voters_with(has_some).into_iter().find(|id| *id != self.node());
+        if let Some(other) = other.filter(|_| self.has_majority_with(has_some)) {
+            self.inner().resign(other).await;
+        }
+    }
+
     /// Only if the others can do without this node: else not even what deletes would be committed.
     pub(crate) fn refuses_entries(&self) -> bool {
         self.room() == Room::Exhausted && self.has_majority_with(|room| room != Room::Exhausted)

@@ -24,6 +24,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -39,6 +40,8 @@ pub(crate) use manifest::Manifest;
 const DATA: &str = "data";
 /// Less than this is not worth a new snapshot.
 const STALE_BYTES_MIN: u64 = 16 << 20;
+/// Between two attempts that find no room.
+const PAUSE: Duration = Duration::from_millis(250);
 
 /// A snapshot on this node's disk. While a clone lives, its files stay.
 #[derive(Debug, Clone)]
@@ -107,6 +110,7 @@ pub(crate) struct Snapshots {
     incoming: Incoming,
     installing: PathBuf,
     current: Mutex<Option<SnapshotDir>>,
+    is_closed: AtomicBool,
 }
 
 impl Snapshots {
@@ -136,7 +140,13 @@ impl Snapshots {
         }
         // The process may have ended while it was adopted.
         current.iter().try_for_each(|dir| incoming.forget(dir.manifest()))?;
-        Ok(Self { root, incoming, installing, current: Mutex::new(current) })
+        Ok(Self {
+            root,
+            incoming,
+            installing,
+            current: Mutex::new(current),
+            is_closed: false.into(),
+        })
     }
 
     pub fn current(&self) -> Option<SnapshotDir> {
@@ -193,17 +203,18 @@ impl Snapshots {
         self.publish(path, manifest)
     }
 
-    /// Makes a snapshot that arrived the current one. Returns a copy for the state machine, to be given
-    /// back by [`installed`](Self::installed).
-    pub fn adopt(&self, dir: SnapshotDir) -> io::Result<PathBuf> {
-        let path = dir.0.path.clone();
-        let dir = if path.starts_with(&self.root) {
-            dir
-        } else {
-            let adopted = self.publish(&path, dir.0.manifest.clone())?;
-            self.incoming.forget(adopted.manifest())?;
-            adopted
-        };
+    /// Makes a snapshot that arrived the current one.
+    pub fn adopt(&self, dir: SnapshotDir) -> io::Result<SnapshotDir> {
+        if dir.0.path.starts_with(&self.root) {
+            return Ok(dir);
+        }
+        let adopted = self.publish(&dir.0.path, dir.0.manifest.clone())?;
+        self.incoming.forget(adopted.manifest())?;
+        Ok(adopted)
+    }
+
+    /// A copy for the state machine, to be given back by [`installed`](Self::installed).
+    pub fn copy(&self, dir: &SnapshotDir) -> io::Result<PathBuf> {
         files::remove_if_there(&self.installing)?;
         files::copy_dir(&dir.data(), &self.installing, dir.manifest())?;
         Ok(self.installing.clone())
@@ -213,6 +224,23 @@ impl Snapshots {
     /// shares with the snapshot looks [stale](Self::is_stale).
     pub fn installed(&self) -> io::Result<()> {
         files::remove_if_there(&self.installing)
+    }
+
+    /// Takes a step of installing a snapshot, and again for as long as it fails for want of room: consensus has no
+    /// way back from there.
+    pub async fn with_room<T, F>(&self, step: impl Fn() -> F) -> io::Result<T>
+    where
+        F: Future<Output = io::Result<T>>,
+    {
+        let mut done = step().await;
+        if lacks_room(&done) {
+            tracing::warn!("the leader's snapshot waits for room on the disk");
+        }
+        while lacks_room(&done) && !self.is_closed.load(Ordering::Relaxed) {
+            tokio::time::sleep(PAUSE).await;
+            done = step().await;
+        }
+        done
     }
 
     /// Writes the manifest, gives the directory its name and makes it the current snapshot.
@@ -247,6 +275,11 @@ impl Snapshots {
             old.0.superseded.store(true, Ordering::Release);
         }
     }
+}
+
+/// Whether something has failed for want of room.
+pub(crate) fn lacks_room<T>(done: &io::Result<T>) -> bool {
+    done.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::StorageFull)
 }
 
 #[cfg(test)]

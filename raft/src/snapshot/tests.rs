@@ -146,7 +146,7 @@ fn a_broken_transfer_goes_on_where_it_ended() {
     assert!(wants.contains(&("1.sst".into(), 2000)), "{wants:?}");
     let rest = chunks(&from, transfer, &wants, 1000);
     let arrived = ship(&receiver, transfer, rest).expect("whole");
-    let copy = snapshots.adopt(arrived).expect("adopted");
+    let copy = snapshots.copy(&snapshots.adopt(arrived).expect("adopted")).expect("copied");
     assert_eq!(fs::read(copy.join("1.sst")).expect("reads"), vec![7; 3000]);
     assert_eq!(snapshots.current().as_ref().map(index), Some(30));
     let incoming = fs::read_dir(dir.path().join("incoming")).expect("reads");
@@ -200,7 +200,7 @@ fn another_offer_takes_nothing_from_a_snapshot_that_has_arrived() {
     let (transfer, wants) = offer(&receiver, &first);
     let arrived = ship(&receiver, transfer, chunks(&first, transfer, &wants, 1000)).expect("whole");
     offer(&receiver, &next);
-    let copy = snapshots.adopt(arrived).expect("adopted");
+    let copy = snapshots.copy(&snapshots.adopt(arrived).expect("adopted")).expect("copied");
     assert_eq!(fs::read(copy.join("1.sst")).expect("reads"), vec![7; 3000]);
     assert_eq!(snapshots.current().as_ref().map(index), Some(30));
 }

@@ -186,3 +186,20 @@ async fn a_snapshot_that_is_asked_for_while_one_is_taken_comes_after_it() {
     eventually("the second", || node.consensus.status().snapshot >= index).await;
     assert!(first.await.expect("it ends").expect("taken") < index);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_snapshot_waits_for_room_to_be_installed_unless_the_node_stops() {
+    let leader = alone().await;
+    fill(&leader, 1024).await;
+    eventually("a purge", || leader.consensus.status().purged > 0).await;
+    let (patient, stopped) = (Disk::new(2).await, Disk::new(3).await);
+    let (patient, stopped) = (patient.start(options()).await, stopped.start(options()).await);
+    for (learner, attempts) in [(&patient, 2), (&stopped, usize::MAX)] {
+        learner.list.lock().installs_without_room = attempts;
+        leader.consensus.add_learner(learner.id(), learner.info()).await.expect("added");
+    }
+    eventually("all items", || patient.items() == leader.items()).await;
+    eventually("an attempt", || stopped.list.lock().installs_without_room < usize::MAX).await;
+    tokio::time::timeout(LONG, stopped.consensus.shutdown()).await.expect("it stops");
+    assert_eq!([patient, stopped].map(|node| node.fault.lock().clone()), [None, None]);
+}

@@ -22,6 +22,8 @@ pub struct State {
     pub checkpoint_takes: Duration,
     /// How long it takes to apply a chunk.
     pub apply_takes: Duration,
+    /// So many more installations find no room.
+    pub installs_without_room: usize,
 }
 
 impl State {
@@ -92,7 +94,12 @@ impl StateMachine for List {
     }
 
     fn install(&mut self, dir: &Path) -> io::Result<()> {
-        *self.0.lock() = read(dir)?;
+        let mut state = self.0.lock();
+        if state.installs_without_room > 0 {
+            state.installs_without_room -= 1;
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        *state = read(dir)?;
         Ok(())
     }
 }
