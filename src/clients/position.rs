@@ -17,8 +17,10 @@ pub struct Position {
     needs_barrier: AtomicBool,
     /// The index of its last write; 0 if that is unknown.
     last: AtomicU64,
-    /// CLIENT LASTINDEX ON.
+    /// CLIENT LASTINDEX ON or ATTRIBUTE.
     is_shown: AtomicBool,
+    /// The latter. Most libraries take an attribute for an error of the protocol.
+    is_attached: AtomicBool,
 }
 
 impl Position {
@@ -38,7 +40,9 @@ impl Position {
     /// The reply to the last write as the client has asked for it.
     pub fn show(&self, reply: Reply) -> Reply {
         match self.last() {
-            Some(index) if self.is_shown() && !reply.is_error() => reply.with_index(index),
+            Some(index) if self.is_attached.load(Relaxed) && !reply.is_error() => {
+                reply.with_index(index)
+            }
             _ => reply,
         }
     }
@@ -73,8 +77,9 @@ impl Position {
         self.is_shown.load(Relaxed)
     }
 
-    /// CLIENT LASTINDEX ON or OFF.
-    pub fn set_shown(&self, is_shown: bool) {
+    /// CLIENT LASTINDEX ON, ATTRIBUTE or OFF.
+    pub fn set_shown(&self, is_shown: bool, is_attached: bool) {
+        self.is_attached.store(is_attached, Relaxed);
         self.is_shown.store(is_shown, Relaxed);
     }
 

@@ -320,6 +320,8 @@ pub enum PositionVerb {
     WaitToken(Bytes),
     /// Whether its writes tell their index.
     ShowIndexes(bool),
+    /// They do, and their replies carry it.
+    AttachIndexes,
     /// That of the last one.
     LastIndex,
     /// Have the log open a session of that id.

@@ -78,7 +78,11 @@ pub async fn carry_out(
             reach(&replica, position.highest()).await.map(|()| Reply::OK)
         }
         PositionVerb::ShowIndexes(is_shown) => {
-            position.set_shown(is_shown);
+            position.set_shown(is_shown, false);
+            Ok(Reply::OK)
+        }
+        PositionVerb::AttachIndexes => {
+            position.set_shown(true, true);
             Ok(Reply::OK)
         }
         PositionVerb::LastIndex if position.is_shown() => {

@@ -90,7 +90,7 @@ impl Session {
         self.reads_at_replicas = false;
         (self.consistency, self.numbering) = (gate.consistency(), Numbering::default());
         self.client.position.forget();
-        self.client.position.set_shown(false);
+        self.client.position.set_shown(false, false);
         let spoken = std::mem::replace(&mut self.protocol, Protocol::Resp2);
         self.send_replies();
         self.log_out(gate);

@@ -119,9 +119,9 @@ fn the_index_of_a_write_fences_an_earlier_holder_of_a_lock() {
     let cluster = Cluster::start(2);
     let [mut old, mut new] = [0, 1].map(|node| at_level(&cluster.nodes[node], "linearizable"));
     assert_refused(say(&mut old, "CLIENT LASTINDEX"), "ERR say CLIENT LASTINDEX ON");
-    new.hello(Protocol::Resp3).unwrap();
-    for client in [&mut old, &mut new] {
-        assert_eq!(say(client, "CLIENT LASTINDEX ON"), Reply::OK);
+    for (client, how) in [(&mut old, "ON"), (&mut new, "ATTRIBUTE")] {
+        client.hello(Protocol::Resp3).unwrap();
+        assert_eq!(say(client, &format!("CLIENT LASTINDEX {how}")), Reply::OK);
     }
     say(&mut old, "CLIENT SESSION NEW");
     assert_eq!(numbered(&mut old, 1, &["SET lock old NX"]), Reply::OK);

@@ -75,7 +75,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
             SINCE_TALUS,
             "O(1)",
             "Has writes tell their log index, or returns that of the last one.",
-            "[ON | OFF]",
+            "[ON | OFF | ATTRIBUTE]",
         ),
         others("client|list", at_least(2), list).tips(&["nondeterministic_output"]).docs(
             "2.4.0",

@@ -13,9 +13,13 @@ pub(super) fn consistency(args: &mut Args<'_>) -> Result<SessionVerb, ReplyError
     Ok(SessionVerb::ClientConsistency((!words.is_empty()).then(|| words.join(" "))))
 }
 
-/// CLIENT LASTINDEX [ON | OFF]
+/// CLIENT LASTINDEX [ON | OFF | ATTRIBUTE]
 pub(super) fn last_index(args: &mut Args<'_>) -> Result<AdminVerb, ReplyError> {
-    let verb = args.either("ON", "OFF").map_or(PositionVerb::LastIndex, PositionVerb::ShowIndexes);
+    let verb = match args.either("ON", "OFF") {
+        Some(is_shown) => PositionVerb::ShowIndexes(is_shown),
+        None if args.keyword("ATTRIBUTE") => PositionVerb::AttachIndexes,
+        None => PositionVerb::LastIndex,
+    };
     args.finish().map(|()| AdminVerb::Position(verb))
 }
 
