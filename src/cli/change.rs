@@ -2,9 +2,12 @@
 
 use super::client::Client;
 use super::failure::Failure;
-use crate::admin::backend::{Action, ClusterView, NewMember};
+use crate::admin::backend::{Action, ClusterView, Done, Health, MemberView, NewMember, Role};
+use crate::admin::{Code, Refusal};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
+use std::collections::HashSet;
+use std::net::ToSocketAddrs;
 use ureq::http::Method;
 
 #[derive(Subcommand)]
@@ -89,6 +92,28 @@ impl Change {
         trial.dry_run
     }
 
+    /// The answer, if a member that is to go is named by an address that no member has any more. All else that is
+    /// so already the cluster tells itself.
+    pub fn already(&self, client: &Client) -> Result<Option<Done>, Failure> {
+        let (gone, successor) = match self {
+            Self::Remove(old) => (&old.target.member, None),
+            Self::Replace { old, new } => (&old.target.member, Some(id_of(client, new)?)),
+            _ => return Ok(None),
+        };
+        if !gone.contains(':') {
+            return Ok(None);
+        }
+        let view: ClusterView = client.ask(Method::GET, "/v1/cluster", None)?;
+        let mut voters =
+            view.members.iter().filter(|it| matches!(it.role, Role::Leader | Role::Voter));
+        let is_done = view.health != Health::NoQuorum
+            && members_at(&view, gone).is_empty()
+            && successor.is_none_or(|id| voters.any(|it| it.id == id));
+        let others = Vec::from_iter(view.members.iter().map(|it| it.resp.as_str())).join(", ");
+        let message = format!("no member is at {gone}, only at {others}; nothing has changed");
+        Ok(is_done.then_some(Done { message, id: None, index: None }))
+    }
+
     /// Members that are named by address are looked up.
     pub fn action(&self, client: &Client) -> Result<Action, Failure> {
         let id = |member: &str| id_of(client, member);
@@ -135,15 +160,33 @@ pub fn request(action: &Action) -> Request {
     }
 }
 
-/// Of a member that is named by its id, or by its address for Redis clients.
+/// Of a member that is named by its id, or by its address.
 fn id_of(client: &Client, member: &str) -> Result<u64, Failure> {
     if let Ok(id) = member.parse() {
         return Ok(id);
     }
     let view: ClusterView = client.ask(Method::GET, "/v1/cluster", None)?;
-    match Vec::from_iter(view.members.iter().filter(|it| it.resp == member))[..] {
-        [only] => Ok(only.id),
-        ref all => Err(Failure::new(format!("{} members are at {member}", all.len()))
-            .help("`talus cluster status` shows ids and addresses")),
+    let why = match members_at(&view, member)[..] {
+        [only] => return Ok(only.id),
+        [] => format!("no member is at {member}"),
+        _ => format!("several members are at {member}"),
+    };
+    Err(Refusal::new(Code::NotFound, why)
+        .help("`talus cluster status` shows ids and addresses")
+        .into())
+}
+
+/// Those that are at an address for Redis clients or for nodes, under that name or else under another one.
+fn members_at<'a>(view: &'a ClusterView, address: &str) -> Vec<&'a MemberView> {
+    let resolve =
+        |text: &str| HashSet::<_>::from_iter(text.to_socket_addrs().into_iter().flatten());
+    let find = |fits: &dyn Fn(&str) -> bool| {
+        Vec::from_iter(view.members.iter().filter(|it| fits(&it.resp) || fits(&it.rpc)))
+    };
+    let named = find(&|own| own == address);
+    if !named.is_empty() {
+        return named;
     }
+    let meant = resolve(address);
+    find(&|own| !meant.is_disjoint(&resolve(own)))
 }

@@ -222,7 +222,7 @@ fn any_node_takes_any_command_and_says_when_it_lacks_a_quorum() {
     assert_eq!(cluster.nodes[0].cli(&["transfer", &leader]).0, 0);
     assert_eq!(cluster.await_leader(), 2);
     assert!(cluster.nodes[0].cli(&["digest"]).1.contains("equal at log index"));
-    assert!(cluster.nodes[0].cli(&["remove", "nowhere:1"]).1.contains("0 members are at"));
+    cluster.nodes[0].expect(&["demote", "127.0.0.1:1"], 3, &["no member is at"]);
     cluster.nodes.truncate(1);
     let (_, text) = cluster.nodes[0].cli(&["remove", &leader]);
     assert!(text.contains("quorum") && !text.contains("tcp"), "{text}");
