@@ -4,6 +4,7 @@ use super::access::Access;
 use super::change::{Change, Request, request};
 use super::client::Client;
 use super::failure::Failure;
+use super::say;
 use super::table::{self, Align};
 use super::verify::Verified;
 use crate::admin::Preflight;
@@ -12,7 +13,6 @@ use crate::config::Config;
 use clap::{Args, Subcommand, ValueEnum};
 use serde::Serialize;
 use serde_json::json;
-use std::io::Write;
 use std::process::ExitCode;
 use std::time::Duration;
 use ureq::http::Method;
@@ -117,18 +117,16 @@ impl Cluster {
         Ok(exit_code(view.health))
     }
 
-    /// Until it is interrupted. Nodes that do not answer are part of what is watched.
+    /// Until it is interrupted, or nobody reads it. Nodes that do not answer are part of what is watched.
     fn watch(&self, client: &Client, seconds: u64) -> Result<ExitCode, Failure> {
-        loop {
-            if self.output == Format::Table {
-                print!("{}", table::CLEAR);
-            }
-            if let Err(failure) = self.status(client, table::status) {
-                print!("{}", failure.lines());
-            }
-            std::io::stdout().flush().map_err(|error| Failure::new(error.to_string()))?;
+        let look = || {
+            let view = client.ask(Method::GET, "/v1/cluster", None);
+            view.map_or_else(|failure| failure.lines(), |view| self.format(&view, table::status))
+        };
+        while table::redraw(&look()) {
             std::thread::sleep(Duration::from_secs(seconds.max(1)));
         }
+        Ok(ExitCode::SUCCESS)
     }
 
     fn digest(&self, client: &Client) -> Result<ExitCode, Failure> {
@@ -167,12 +165,13 @@ impl Cluster {
     }
 
     fn print<T: Serialize>(&self, answer: &T, table: fn(&T) -> String) {
+        say(self.format(answer, table));
+    }
+
+    fn format<T: Serialize>(&self, answer: &T, table: fn(&T) -> String) -> String {
         match self.output {
-            Format::Table => print!("{}", table(answer)),
-            Format::Json => {
-                let json = serde_json::to_string_pretty(answer);
-                println!("{}", json.expect("answers came as JSON"));
-            }
+            Format::Table => table(answer),
+            Format::Json => serde_json::to_string_pretty(answer).expect("it came as JSON") + "\n",
         }
     }
 }

@@ -45,11 +45,11 @@ impl Configuration {
         match self {
             Configuration::Check { file } => check(file),
             Configuration::Show(show) => {
-                print!("{}", show.print()?);
+                super::say(show.print()?);
                 Ok(())
             }
             Configuration::Init => {
-                print!("{}", reference());
+                super::say(reference());
                 Ok(())
             }
         }

@@ -24,6 +24,8 @@ mod verify;
 
 use clap::{Parser, Subcommand};
 pub use failure::{Failure, data_failure};
+use std::fmt::Display;
+use std::io::{self, Write};
 use std::process::ExitCode;
 
 /// Runs a node with a configuration until it is told to stop; in a copy of its data directory only if
@@ -89,11 +91,16 @@ impl Verb {
             Verb::Config(configuration) => configuration.run().map(|()| ExitCode::SUCCESS),
             Verb::Tls(tls) => tls.run().map(|()| ExitCode::SUCCESS),
             Verb::Version { json } => {
-                println!("{}", version(json));
+                say(version(json) + "\n");
                 Ok(ExitCode::SUCCESS)
             }
         }
     }
+}
+
+/// Prints, and goes on if nobody reads it, as behind `| head`: `print!` would panic in the middle of the work.
+fn say(text: impl Display) {
+    let _ = write!(io::stdout(), "{text}");
 }
 
 fn version(json: bool) -> String {

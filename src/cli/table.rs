@@ -1,6 +1,7 @@
 //! The table of `talus cluster status`, and numbers as people read them.
 
 use crate::admin::backend::{ClusterView, Health, MemberView, Quorum, Role, State};
+use std::io::{IsTerminal, Write};
 
 const COLUMNS: [(&str, Align); 11] = [
     ("NODE", Align::Left),
@@ -18,9 +19,6 @@ const COLUMNS: [(&str, Align); 11] = [
 
 const NONE: &str = "–";
 
-/// Empties a terminal.
-pub const CLEAR: &str = "\x1b[2J\x1b[H";
-
 #[derive(Clone, Copy, PartialEq)]
 pub enum Align {
     Left,
@@ -33,6 +31,13 @@ pub fn status(view: &ClusterView) -> String {
     let table = print(&COLUMNS, members);
     let warnings: String = view.warnings.iter().map(|warning| format!(" ! {warning}\n")).collect();
     format!("{table}{} {}\n{warnings}", busy(view), summary(view))
+}
+
+/// Prints a text in the place of the last one; below it if that is no terminal. Returns whether anybody reads it.
+pub fn redraw(text: &str) -> bool {
+    let mut out = std::io::stdout();
+    let clear = if out.is_terminal() { "\x1b[2J\x1b[H" } else { "\n" };
+    write!(out, "{clear}{text}").and_then(|()| out.flush()).is_ok()
 }
 
 /// A line for each node that is busy.

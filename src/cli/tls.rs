@@ -1,6 +1,7 @@
 //! `talus tls init`: a private CA, and what each node and its clients need.
 
 use super::failure::Failure;
+use super::say;
 use crate::config::address::host_and_port;
 use crate::tls::{Authority, Holder, Issued};
 use clap::{Args, Subcommand, value_parser};
@@ -64,11 +65,11 @@ impl Init {
             }
         }
         let dir = self.dir.display();
-        println!(
+        say(format!(
             "each host needs ca.crt and its own three files; ca.key belongs on none of them\n\
              serve: talus serve --config {dir}/NAME.toml --port 0 --tls-port 6379\n\
-             try:   redis-cli --tls --cacert {dir}/ca.crt --cert {dir}/client.crt --key {dir}/client.key"
-        );
+             try:   redis-cli --tls --cacert {dir}/ca.crt --cert {dir}/client.crt --key {dir}/client.key\n"
+        ));
         Ok(())
     }
 
@@ -90,7 +91,7 @@ impl Init {
     ) -> Result<(), Failure> {
         let path = self.path(name, "crt");
         if path.exists() {
-            println!("kept  {}", path.display());
+            say(format!("kept  {}\n", path.display()));
             return Ok(());
         }
         let issued = make().map_err(failure(&path))?;
@@ -120,7 +121,7 @@ fn write(path: &Path, text: &str, mode: u32) -> Result<(), Failure> {
     let written =
         file.and_then(|mut it| it.write_all(text.as_bytes()).and_then(|()| it.sync_all()));
     written.map_err(failure(path))?;
-    println!("wrote {}", path.display());
+    say(format!("wrote {}\n", path.display()));
     Ok(())
 }
 

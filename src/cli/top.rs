@@ -5,7 +5,6 @@ use super::failure::Failure;
 use super::table::{self, Align, known, short, size};
 use crate::admin::backend::{ClusterView, Load, MemberView};
 use clap::Args;
-use std::io::{IsTerminal, Write};
 use std::process::ExitCode;
 use std::time::Duration;
 use ureq::http::Method;
@@ -39,8 +38,7 @@ pub struct Top {
 impl Top {
     /// Nodes that do not answer are part of what is shown.
     pub fn run(self) -> Result<ExitCode, Failure> {
-        let (client, mut out, mut before) = (self.remote.client()?, std::io::stdout(), None);
-        let clear = if out.is_terminal() { table::CLEAR } else { "\n" };
+        let (client, mut before) = (self.remote.client()?, None);
         for look in 0..self.count.unwrap_or(u64::MAX) {
             if look > 0 {
                 std::thread::sleep(Duration::from_secs(self.interval.max(1)));
@@ -48,8 +46,7 @@ impl Top {
             let now = client.ask(Method::GET, "/v1/cluster", None);
             let text = now.as_ref().map_or_else(Failure::lines, |now| frame(now, before.as_ref()));
             before = now.ok();
-            // Nobody reads any more.
-            if write!(out, "{clear}{text}").and_then(|()| out.flush()).is_err() {
+            if !table::redraw(&text) {
                 break;
             }
         }

@@ -47,6 +47,16 @@ fn the_doctor_finds_what_is_wrong_and_leaves_no_trace() {
 }
 
 #[test]
+fn commands_end_in_peace_when_nobody_reads_them() {
+    let url = format!("--url={}", url_at(free_port(), ""));
+    for args in [&["cluster", "status", "--watch", &url][..], &["top", &url], &["config", "show"]] {
+        let (_, unread) = std::io::pipe().unwrap();
+        let status = Command::new(env!("CARGO_BIN_EXE_talus")).args(args).stdout(unread).status();
+        assert!(status.unwrap().success(), "{args:?}");
+    }
+}
+
+#[test]
 fn top_shows_what_clients_do() {
     let cluster = Cluster::start(1);
     let (node, load) = (&cluster.nodes[0], Load::start(&cluster.addresses(), "t"));

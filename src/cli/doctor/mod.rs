@@ -80,7 +80,7 @@ impl fmt::Display for Finding {
 impl Doctor {
     pub fn run(self) -> ExitCode {
         let findings = self.examine();
-        findings.iter().for_each(|finding| print!("{finding}"));
+        findings.iter().for_each(super::say);
         findings.iter().map(|finding| finding.grade as u8).max().unwrap_or(0).into()
     }
 
