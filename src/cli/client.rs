@@ -1,7 +1,7 @@
 //! Asking a running node over HTTP.
 
 use super::failure::Failure;
-use crate::admin::Refusal;
+use crate::admin::{Code, Refusal};
 use rustls::pki_types::CertificateDer;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -109,7 +109,10 @@ fn is_unreached(error: &ureq::Error) -> bool {
 
 fn unreachable(url: &str, error: &ureq::Error) -> Failure {
     Failure::new(format!("{url} does not answer: {error}"))
-        .help("give the HTTP address of a running node with --url; https:// needs --ca-cert-file")
+        .help(
+            "give --url the HTTP address of a running node, by default 15000 above its port for \
+             Redis clients; with tls.http it is https://, and needs --ca-cert-file",
+        )
         .not_asked()
 }
 
@@ -118,7 +121,13 @@ fn read<T: DeserializeOwned>(url: &str, status: u16, text: &str) -> Result<T, Fa
         return serde_json::from_str(text).map_err(|_| not_talus(url, status));
     }
     let refusal: Refusal = serde_json::from_str(text).map_err(|_| not_talus(url, status))?;
-    Err(refusal.into())
+    Err(match refusal.code {
+        // What the node advises is for those who speak HTTP themselves.
+        Code::Unauthorized => {
+            refusal.help("give --token-file, or --user and --password-file").into()
+        }
+        _ => refusal.into(),
+    })
 }
 
 fn not_talus(url: &str, status: u16) -> Failure {

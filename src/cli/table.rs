@@ -167,12 +167,15 @@ pub fn sentence(view: &ClusterView) -> String {
             format!("healthy: {members} of {members} nodes, can lose {}", quorum.spare)
         }
         Health::Degraded => {
-            format!("degraded: {away} nodes away, {behind} catching up, can lose {}", quorum.spare)
+            let spare = quorum.spare;
+            format!(
+                "degraded: {away} of {members} nodes away, {behind} catching up, can lose {spare}"
+            )
         }
         Health::NoQuorum if quorum.holds() => "no leader yet".into(),
         Health::NoQuorum => {
-            let Quorum { reachable, needed, .. } = quorum;
-            format!("no quorum: {reachable} voters are there, {needed} are needed")
+            let Quorum { reachable, voters, needed, .. } = quorum;
+            format!("no quorum: {reachable} of {voters} voters there, {needed} needed")
         }
     }
 }

@@ -177,9 +177,9 @@ fn health_in_one_sentence() {
     use State::{CatchingUp, Healthy, Unreachable};
     let of = |states: &[State]| table::sentence(&view(states, |_| ()));
     assert_eq!(of(&[Healthy; 3]), "healthy: 3 of 3 nodes, can lose 1");
-    let degraded = "degraded: 1 nodes away, 1 catching up, can lose 0";
+    let degraded = "degraded: 1 of 3 nodes away, 1 catching up, can lose 0";
     assert_eq!(of(&[Healthy, Unreachable, CatchingUp]), degraded);
-    let lost = "no quorum: 1 voters are there, 2 are needed";
+    let lost = "no quorum: 1 of 3 voters there, 2 needed";
     assert_eq!(of(&[Healthy, Unreachable, Unreachable]), lost);
 }
 

@@ -320,10 +320,12 @@ pub(super) async fn ask_remote(
     digest_at: u64,
 ) -> Result<Report, String> {
     let channel = replica.peers.channel(node).map_err(|e| e.to_string())?;
-    let reply = ClusterClient::new(channel)
-        .status(StatusRequest { digest_at })
-        .await
-        .map_err(|status| status.message().to_owned())?;
+    let reply = ClusterClient::new(channel).status(StatusRequest { digest_at }).await.map_err(
+        |status| match status.code() {
+            tonic::Code::Unavailable => "does not answer".into(),
+            _ => status.message().to_owned(),
+        },
+    )?;
     serde_json::from_slice(&reply.into_inner().body).map_err(|e| e.to_string())
 }
 
@@ -360,7 +362,7 @@ fn member_view(
         lag,
         keys: report.map(|r| r.keys),
         disk_bytes: report.map(|r| r.disk_bytes),
-        rtt_us: asked.and_then(|a| a.took).map(|took| took.as_micros() as u64),
+        rtt_us: report.and(asked).and_then(|a| a.took).map(|took| took.as_micros() as u64),
         version: report.map(|r| r.version.clone()),
         busy: report.map_or_else(Vec::new, |r| r.busy.clone()),
         requires_password: report.and_then(|r| r.requires_password),

@@ -27,6 +27,8 @@ use crate::tls;
 const PROBE_MAX: Duration = Duration::from_secs(1);
 /// Between two rounds of asking.
 const PAUSE: Duration = Duration::from_millis(200);
+/// What keeps a node out for longer than an election takes is worth a line.
+const SILENCE_MAX: Duration = Duration::from_secs(3);
 
 /// A node that asks for membership.
 pub(super) struct Joiner<'a> {
@@ -55,7 +57,7 @@ impl<'a> Joiner<'a> {
         addresses: &[String],
         limit: Duration,
     ) -> Result<Identity, JoinError> {
-        let deadline = crate::clock::now() + limit;
+        let (begun, mut said) = (crate::clock::now(), Vec::new());
         loop {
             let mut reasons = Vec::new();
             for address in addresses {
@@ -64,8 +66,12 @@ impl<'a> Joiner<'a> {
                     outcome => return outcome,
                 }
             }
-            if crate::clock::now() > deadline {
+            if begun.elapsed() > limit {
                 return Err(JoinError::NotNow(reasons.join("; ")));
+            }
+            if begun.elapsed() > SILENCE_MAX && reasons != said {
+                tracing::info!("cannot join yet, and tries for {limit:?}: {}", reasons.join("; "));
+                said = reasons;
             }
             tokio::time::sleep(PAUSE).await;
         }

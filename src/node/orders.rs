@@ -99,7 +99,10 @@ pub(super) async fn ask_leader<T: DeserializeOwned>(
 ) -> Result<T, Refusal> {
     let replica = server.replica.load_full();
     backend::stay(&replica)?;
-    give(server, service::leader(&replica).await?.0, order).await
+    let (id, leader) = service::leader(&replica).await?;
+    let silent = Refusal::from(MembershipError::Silent(id));
+    let answer = give(server, id, order).await;
+    answer.map_err(|it| if it == silent { service::silent_leader(&leader) } else { it })
 }
 
 /// Carries out what another node has sent, if it is for this one.

@@ -246,8 +246,11 @@ async fn call_leader<T: DeserializeOwned>(
     limit: Duration,
 ) -> Result<T, Refusal> {
     let (_, leader) = leader(replica).await?;
-    let silent = no_leader(format!("the last known leader, at {}, does not answer", leader.resp));
-    call(replica, &leader, request, limit, silent).await
+    call(replica, &leader, request, limit, silent_leader(&leader)).await
+}
+
+pub(super) fn silent_leader(leader: &Node) -> Refusal {
+    no_leader(format!("the last known leader, at {}, does not answer", leader.resp))
 }
 
 /// What a member says to an administrative request; `silent` if it cannot be asked.

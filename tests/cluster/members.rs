@@ -224,6 +224,8 @@ fn any_node_takes_any_command_and_says_when_it_lacks_a_quorum() {
     assert!(cluster.nodes[0].cli(&["digest"]).1.contains("equal at log index"));
     cluster.nodes[0].expect(&["demote", "127.0.0.1:1"], 3, &["no member is at"]);
     cluster.nodes.truncate(1);
-    let (_, text) = cluster.nodes[0].cli(&["remove", &leader]);
-    assert!(text.contains("quorum") && !text.contains("tcp"), "{text}");
+    for verb in [&["remove", &leader][..], &["remove", &leader, "--dry-run"], &["verify"]] {
+        let (_, text) = cluster.nodes[0].cli(verb);
+        assert!(text.contains("quorum") && !text.contains("tcp"), "{text}");
+    }
 }

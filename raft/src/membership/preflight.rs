@@ -21,8 +21,8 @@ impl<S: StateMachine> Consensus<S> {
 
     pub(super) fn check_priority(&self, to: Option<NodeId>) -> Result<()> {
         let unwilling = to.filter(|to| self.priority_of(*to) == 0);
-        unwilling
-            .map_or(Ok(()), |to| Err(MembershipError::Refused(format!("node {to} has priority 0"))))
+        let refusal = |to| format!("node {to} is drained, or has priority 0");
+        unwilling.map_or(Ok(()), |to| Err(MembershipError::Refused(refusal(to))))
     }
 }
 
