@@ -1,13 +1,14 @@
 //! TLS for clients, for HTTP and between nodes, and how nodes know each other.
 //!
 //! `keys` reads the files, `nodes` is the handshake of two nodes, `handshakes` accepts connections that
-//! need one, `authority` makes certificates.
+//! need one, `authority` makes certificates, `flaws` judges a node's own.
 //!
 //! Invariants
 //! * Files are taken over all together or not at all, and only for connections that are made from then on.
 //! * A refusal is an error of the kind `PermissionDenied`, whose text says why in one line.
 
 mod authority;
+pub mod flaws;
 mod handshakes;
 mod keys;
 mod nodes;
@@ -22,7 +23,6 @@ use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use raft::{PeerOptions, Peers, Wire};
 use rustls::CertificateError::{self, Expired, ExpiredContext};
-use rustls::pki_types::UnixTime;
 use rustls::{Error, InvalidMessage};
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
@@ -99,10 +99,7 @@ impl Tls {
 
     /// Whether this node's certificate has expired, or will within two weeks.
     pub fn expires_soon(&self) -> bool {
-        let then = Duration::from_secs(UnixTime::now().as_secs()) + NOTICE;
-        let keys = self.keys.load();
-        let checked = keys.check_node(&keys.chain, UnixTime::since_unix_epoch(then));
-        matches!(checked, Err(Error::InvalidCertificate(Expired | ExpiredContext { .. })))
+        flaws::expires_soon(&self.keys.load())
     }
 
     /// The handshake with a Redis client.

@@ -47,6 +47,21 @@ fn the_doctor_finds_what_is_wrong_and_leaves_no_trace() {
 }
 
 #[test]
+fn the_doctor_knows_when_a_certificate_ends_and_whom_it_names() {
+    let dir = tempfile::tempdir().unwrap();
+    let finds = |days: &str, more: &str, words: &[&str]| {
+        let files = dir.path().join(days).display().to_string();
+        talus(&["tls", "init", "--dir", &files, "--days", days, "127.0.0.1"]);
+        let more = [&format!("--config={files}/127.0.0.1.toml"), &more.replace("DIR", &files)];
+        assert_finds(&dir.path().join("data"), free_port(), &more.map(String::as_str), words);
+    };
+    finds("30", "--advertise=localhost", &["ok    certificate"]);
+    finds("30", "--advertise=elsewhere", &["is not for elsewhere"]);
+    finds("13", "--advertise=127.0.0.1", &["expires within two weeks"]);
+    finds("13", "--set=tls.ca_cert_file=DIR/../30/ca.crt", &["FAIL  certificate", "trusted CA"]);
+}
+
+#[test]
 fn commands_end_in_peace_when_nobody_reads_them() {
     let url = format!("--url={}", url_at(free_port(), ""));
     for args in [&["cluster", "status", "--watch", &url][..], &["top", &url], &["config", "show"]] {

@@ -6,6 +6,7 @@
 //! Invariants
 //! * Nothing is changed, and no file is left.
 
+mod certificate;
 mod cluster;
 mod machine;
 mod node;
@@ -91,6 +92,7 @@ impl Doctor {
         };
         let mut findings = vec![Finding::ok("settings", "are known, and fit together")];
         findings.extend(loaded.warnings.iter().map(|it| Finding::warning("settings", it, None)));
+        findings.extend(certificate::examine(&loaded.config));
         findings.extend(machine::examine(&loaded.config));
         findings.extend(node::examine(&Live::new(loaded)));
         findings
