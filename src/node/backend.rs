@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use proto::node::v1::StatusRequest;
 use proto::node::v1::cluster_client::ClusterClient;
-use raft::{Node, NodeId, Status};
+use raft::{Lost, Node, NodeId, Status};
 use resp::ReplyError;
 use serde::{Deserialize, Serialize};
 use storage::SLOTS;
@@ -52,6 +52,8 @@ pub(super) struct Report {
     pub(super) marks: Marks,
     /// Whether it may be stopped at any time.
     pub(super) drained: bool,
+    /// Whether its data is still on its way to it, in however few entries.
+    pub(super) is_syncing: bool,
     /// Members of which it has refused a process that lives.
     pub(super) doubles: Vec<NodeId>,
     pub(super) digest: Option<String>,
@@ -88,6 +90,7 @@ pub(super) async fn report(server: &Arc<Server>, replica: &Arc<Replica>, digest_
         unheard: super::events::unheard(&replica.consensus, &status).collect(),
         load: Some(load(server)),
         drained: replica.is_drained(),
+        is_syncing: matches!(replica.consensus.contact(), Err(Lost::Syncing)),
         doubles: replica.consensus.doubles(),
         ..Report::default()
     };
@@ -354,7 +357,9 @@ fn member_view(
             }
             Some(_) if report.is_some_and(|report| report.barred.is_some()) => State::Refused,
             Some(_) if report.is_some_and(|report| report.drained) => State::Drained,
-            Some(lag) if lag > LAG_MAX => State::CatchingUp,
+            Some(lag) if lag > LAG_MAX || report.is_some_and(|it| it.is_syncing) => {
+                State::CatchingUp
+            }
             Some(_) => State::Healthy,
         },
         term: report.map(|r| r.term),
