@@ -61,14 +61,16 @@ full_and_empty() {
   await talus1 redis-cli -p $((port + 10)) ping
 }
 
-# The peer copies the same files on the same disk, and syncs them.
+# The peer copies the same files on the same disk, and syncs them. A disk that has rested takes the first copy much faster.
 row_full-sync() {
-  local begin
+  local begin round
   full_and_empty
-  mkdir "$dir/copy"
-  begin=$EPOCHREALTIME
-  cp "${files[@]}" "$dir/copy" && sync "$dir"/copy/*
-  awk "BEGIN { print $megabytes / $(since "$begin") }" >"$dir/sync.theirs"
+  for round in $(seq "$rounds"); do
+    mkdir "$dir/copy$round"
+    begin=$EPOCHREALTIME
+    cp "${files[@]}" "$dir/copy$round" && sync "$dir/copy$round"/*
+    awk "BEGIN { print $megabytes / $(since "$begin") }" >>"$dir/sync.theirs"
+  done
   awk "BEGIN { print $megabytes / $(follow) }" >"$dir/sync.ours"
   print_medians "full sync of $megabytes MiB, MiB/s, cp and sync" 0.6 sync
 }
