@@ -38,7 +38,10 @@ async fn was_removed(replica: &Replica) -> bool {
         return true;
     }
     let others = own.members.iter().filter(|(id, _)| **id != own.node);
-    let reports = join_all(others.map(|(_, node)| ask(replica, node))).await;
+    // Its log does not tell of those that have moved since.
+    let found = |id, node| Node { rpc: replica.consensus.rpc_of(id, node), ..Node::default() };
+    let others = Vec::from_iter(others.map(|(id, node)| found(*id, node)));
+    let reports = join_all(others.iter().map(|node| ask(replica, node))).await;
     let cluster = replica.identity.cluster().to_string();
     reports.iter().flatten().any(|report| report.proves(&cluster, &own))
 }

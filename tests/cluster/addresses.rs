@@ -41,6 +41,20 @@ fn all_may_move_if_they_are_told_where_one_is() {
 }
 
 #[test]
+fn one_that_was_removed_learns_of_it_although_the_others_have_moved() {
+    let mut cluster = Cluster::start(3);
+    cluster.await_health();
+    let id = cluster.id(2).to_string();
+    cluster.nodes[2].kill();
+    cluster.wait_for("the removal", |c| c.nodes[0].cli(&["remove", &id]).0 == 0);
+    cluster.nodes[1].kill();
+    move_node(&mut cluster, 0, &[]);
+    let join = format!("--join=localhost:{}", cluster.nodes[0].port);
+    (1..3).for_each(|node| move_node(&mut cluster, node, &[&join]));
+    cluster.wait_for("it to know", |c| c.nodes[2].log().contains("was removed from its cluster"));
+}
+
+#[test]
 fn a_single_node_that_has_moved_can_be_joined() {
     let mut cluster = Cluster::start(1);
     move_node(&mut cluster, 0, &[]);

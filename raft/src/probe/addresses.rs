@@ -110,6 +110,11 @@ impl<S: StateMachine> Consensus<S> {
         self.probes().addresses.hint(id, rpc);
     }
 
+    /// Where other nodes reach a member now that the log has as `logged`.
+    pub fn rpc_of(&self, id: NodeId, logged: &Node) -> String {
+        self.probes().addresses.rpc_of(id, logged)
+    }
+
     /// Where this node is, whatever the log says.
     pub fn own_addresses(&self) -> &Node {
         &self.probes().addresses.own
