@@ -259,6 +259,8 @@ fn a_leader_whose_log_gets_no_file_keeps_nobody_from_deleting() {
         cluster.wait_for("a deletion", |_| other.ask(&["DEL", "k"]) == Reply::Integer(0));
     });
     cluster.wait_for("it to go on", |_| full.ask(&["DEL", "k"]) == Reply::Integer(0));
+    // A write is forwarded; only a read waits until the node has caught up.
+    cluster.wait_for("it to catch up", |_| !full.ask(&["GET", "k"]).is_error());
     cluster.assert_equal_digests();
 }
 
