@@ -82,10 +82,13 @@ pub use verbs::{AdminVerb, SessionVerb};
 /// The feature level of this version: of the rules by which it can apply the log. To be raised with
 /// every release that adds a command or changes what one does; [`Command::since_level`] tells the
 /// level of a new row, [`Txn::level`] by which rules an old one is to go.
-pub const FEATURE_LEVEL: u32 = 2;
+pub const FEATURE_LEVEL: u32 = 3;
 
 /// The feature level that has brought sessions of clients, the indexes of writes, fenced writes and leases.
 pub const SESSIONS_LEVEL: u32 = 2;
+
+/// The feature level that has brought the ways in and out: migration, replicas of Redis, the change feed.
+pub const MIGRATION_LEVEL: u32 = 3;
 
 /// How many databases a client may SELECT. Part of what the log means, hence not a setting.
 pub const DATABASES: u32 = 16;
