@@ -3,7 +3,7 @@
 # shellcheck shell=bash disable=SC2154,SC2034 # variables are compare.sh's
 # shellcheck disable=SC2317 # rows are called by name
 
-all+=(read-levels replica-lag full-sync beside-sync beside-throttled-sync)
+all+=(read-levels replica-lag full-sync beside-sync beside-sync-to-memory beside-throttled-sync)
 
 # LEVEL WHERE ADDRESSES TARGET
 read_level() {
@@ -57,6 +57,7 @@ full_and_empty() {
   sleep 20
   mapfile -t files < <(find "$dir/talus0" -path '*/store-*' -name '*.sst')
   megabytes=$(du -cm "${files[@]}" | awk 'END { print $1 }')
+  [ -z "${to_memory-}" ] || disk=$(mktemp -d -p /dev/shm)
   talus_node 1
   await talus1 redis-cli -p $((port + 10)) ping
 }
@@ -99,6 +100,12 @@ row_beside-sync() {
   full_and_empty
   p99_during 'a full sync' '<= 2' follow
   p99_during 'a verification' – verify
+}
+
+# In a cluster the receiver does not write to the leader's disk. This machine has no second one.
+row_beside-sync-to-memory() {
+  to_memory=1 full_and_empty
+  p99_during 'a full sync to files in memory' '<= 2' follow
 }
 
 row_beside-throttled-sync() {

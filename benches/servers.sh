@@ -8,6 +8,8 @@ declare -A pids=()
 # With a number, every node of ours gets a control group of its own with so much memory.
 group_megabytes=''
 groups=()
+# With a directory, the nodes of ours that are started from now on keep their files there.
+disk=''
 
 # NAME PORT COMMAND...
 start() {
@@ -40,7 +42,7 @@ clean_up() {
   kill -s "${STOP_SIGNAL:-KILL}" "${pids[@]}" 2>/dev/null || true
   wait 2>/dev/null || true
   [ "${#groups[@]}" = 0 ] || rmdir "${groups[@]}"
-  rm -rf "$dir"
+  rm -rf "$dir" "$disk"
 }
 
 # FIRST_PORT: addresses of three servers
@@ -50,7 +52,7 @@ three() { echo "127.0.0.1:$1,127.0.0.1:$(($1 + 10)),127.0.0.1:$(($1 + 20))"; }
 talus_node() {
   local name=talus$1 at=$((port + 10 * $1))
   local command=("$bin/talus" serve --port "$at" --http "127.0.0.1:$((at + 1))"
-    --raft-port $((at + 2)) --data-dir "$dir/$name")
+    --raft-port $((at + 2)) --data-dir "${disk:-$dir}/$name")
   if [ -n "$group_megabytes" ]; then
     new_group "$name"
     # shellcheck disable=SC2016 # for the other shell
