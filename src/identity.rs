@@ -4,6 +4,7 @@
 //! DATA/               locked by the running process
 //! DATA/CURRENT        names the life in use
 //! DATA/RESERVE        room for when the disk is full
+//! DATA/SEED/          data for the cluster that the first start founds: see `seed`
 //! DATA/life-N/        one membership in one cluster: IDENTITY, PEERS, MARKS, log/, shard-0/
 //! ```
 //! A node that joins another cluster (REPLICAOF) or leaves one with its data begins a new life in
@@ -16,6 +17,8 @@
 //!   and does not go on unless it is told that the original is gone. Moving the directory changes
 //!   neither; paths and devices change by themselves.
 
+mod seed;
+
 use std::fs::{File, TryLockError};
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -24,6 +27,8 @@ use std::time::UNIX_EPOCH;
 
 use raft::{ClusterId, NodeId, Starts, replace_file};
 use serde::{Deserialize, Serialize};
+
+pub use seed::Seed;
 
 /// Version of the layout of the data directory, and of IDENTITY.
 const FORMAT: u8 = 3;
@@ -114,6 +119,12 @@ pub enum DataError {
     /// A file that no node wrote lies in a data directory.
     #[error("{0}: not written by Talus, but in its data directory")]
     Stray(PathBuf),
+    /// A seed was to be written where there is data.
+    #[error("{0}: has data already")]
+    Occupied(PathBuf),
+    /// A seed was begun, and is not whole.
+    #[error("{0}: a restore or import into it has not finished")]
+    Unfinished(PathBuf),
 }
 
 /// A data directory, locked for this process.
@@ -220,7 +231,8 @@ fn refuse_foreign(path: &Path) -> Result<(), DataError> {
     for entry in std::fs::read_dir(path).map_err(io)? {
         let name = entry.map_err(io)?.file_name();
         let name = name.to_string_lossy();
-        let ours = ["CURRENT", "CURRENT.new", RESERVE, "lost+found"].contains(&&*name);
+        let ours = ["CURRENT", "CURRENT.new", RESERVE, seed::WHOLE, seed::BEGUN, "lost+found"]
+            .contains(&&*name);
         if !ours && !name.starts_with("life-") {
             return Err(match path.join("CURRENT").exists() {
                 true => DataError::Stray(path.join(&*name)),

@@ -65,7 +65,7 @@ pub use peers::{BadAddress, Dial, PeerOptions, Peers, Purpose, Wire, server};
 pub use probe::{Clock, Room};
 pub use read::ReadError;
 pub use recency::applied_index;
-pub use record::founding_record;
+pub use record::{detached_record, founding_record};
 pub use runtime::{STACK_BYTES, runtime};
 pub use service::ConsensusService;
 pub use snapshot::files::{replace_file, sync_dir};

@@ -67,6 +67,13 @@ pub fn founding_record(applied: Option<Bytes>, id: NodeId, node: Node) -> io::Re
     Ok(Applied { last, membership: StoredMembership::new(Some(last), membership) }.encode())
 }
 
+/// The record of a state that holds the log up to `index` and belongs to no cluster, until one is
+/// [founded](founding_record) with it.
+pub fn detached_record(index: u64) -> Bytes {
+    let last = LogId { leader_id: LeaderId { term: 0, node_id: 0 }, index };
+    Applied { last, membership: StoredMembership::default() }.encode()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

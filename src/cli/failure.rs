@@ -77,7 +77,10 @@ pub fn data_failure(error: DataError) -> Failure {
     let failure = Failure::new(error.to_string());
     match error {
         DataError::InUse(_) => failure.help("give every node a --data-dir of its own"),
-        DataError::Foreign(_) => failure.help("choose an empty --data-dir"),
+        DataError::Foreign(_) | DataError::Occupied(_) => {
+            failure.help("choose an empty --data-dir")
+        }
+        DataError::Unfinished(_) => failure.help("run it again, or empty the directory"),
         DataError::Stray(_) => failure.help("move it away"),
         DataError::Format { .. } => failure.help("run the version that wrote it"),
         DataError::Missing(_) => failure.help(

@@ -38,6 +38,7 @@ use crate::commands::acl::{Caller, Users};
 use crate::commands::{self, SESSIONS_LEVEL, attempt, restrictions};
 use budget::{Budget, Hurry};
 pub use observer::{Attempt, Observer};
+pub use sessions::last_incarnation;
 use sessions::{Admission, Sessions};
 
 /// So many changes are worth a commit of their own: their clients are answered, and ask again, while the next

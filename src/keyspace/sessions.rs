@@ -118,6 +118,14 @@ impl Sessions {
     }
 }
 
+/// The newest incarnation of a node that a store knows; 0 if there is none.
+///
+/// # Errors
+/// When the store fails or a session's record is damaged.
+pub fn last_incarnation(store: &Store, node: u64) -> io::Result<u64> {
+    Ok(Sessions::load(store)?.by_node.get(&node).map_or(0, |session| session.incarnation))
+}
+
 /// The answers of a batch as they are kept. What is too long is not encoded to find that out.
 fn kept(answers: &[Reply]) -> Bytes {
     let mut encoded = BytesMut::with_capacity(16 * answers.len());

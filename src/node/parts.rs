@@ -1,9 +1,9 @@
 //! What a node is put together from, and how a life is opened, replaced and closed.
 
+mod founding;
 mod marks;
 
 use std::collections::BTreeMap;
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use raft::{
     Status,
 };
 use resp::ReplyError;
-use storage::{Shared, Store};
+use storage::Shared;
 use tokio::net::TcpListener;
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::watch;
@@ -112,6 +112,7 @@ impl Parts {
             Some(life) => self.go_on(life, original_is_gone).await?,
             None => self.first_life().await?,
         };
+        self.data.remove_seed().map_err(data_failure)?;
         let replica = self.open(life).await.map_err(Failure::new)?;
         self.heed_marks(&replica).await;
         if original_is_gone {
@@ -142,6 +143,9 @@ impl Parts {
     }
 
     async fn first_life(&self) -> Result<Life, Failure> {
+        if let Some(seed) = self.data.seed().map_err(data_failure)? {
+            return self.life_of_seed(seed).await;
+        }
         let config = self.live.config();
         let identity = match config.node.join.0.as_slice() {
             [] => Identity::new(ClusterId(rand::random()), 1, config.node.cluster_name.clone()),
@@ -343,13 +347,8 @@ impl Parts {
         let store = old.current.load_full();
         let node = self.own_node(false);
         let me = old.identity.node;
-        let copied = tokio::task::spawn_blocking(move || -> io::Result<()> {
-            let target = dir.join("shard-0").join("store-1");
-            std::fs::create_dir_all(dir.join("shard-0"))?;
-            store.checkpoint(&target).map_err(io::Error::other)?;
-            let record = raft::founding_record(store.applied(), me, node)?;
-            Store::rewrite_applied(&target, &record).map_err(io::Error::other)
-        });
+        let copied =
+            tokio::task::spawn_blocking(move || founding::copy_for_founder(&store, &dir, me, node));
         copied.await.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
         let name = old.identity.cluster_name.clone();
         let mut identity = Identity::new(ClusterId(rand::random()), me, name);

@@ -35,7 +35,8 @@ fn identity(dir: &Path) -> Result<Option<Identity>, DataError> {
     if !dir.exists() {
         return Ok(None);
     }
-    let Some(mut life) = DataDir::open(dir)?.life()? else { return Ok(None) };
+    let data = DataDir::open(dir)?;
+    let Some(mut life) = data.life()? else { return data.seed().map(|_| None) };
     life.check(false).map(|()| Some(life.identity))
 }
 
