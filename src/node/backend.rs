@@ -308,13 +308,22 @@ async fn ask(
         return (id, Asked { report, took: None });
     }
     let begun = crate::clock::now();
-    let report = match tokio::time::timeout(REPORT_MAX, ask_remote(replica, node, 0)).await {
-        Ok(Ok(report)) if report.node == id => Ok(report),
-        Ok(Ok(report)) => Err(format!("node {} answers at its address", report.node)),
-        Ok(Err(reason)) => Err(reason),
-        Err(_) => Err("did not answer in time".into()),
-    };
+    let report = ask_member(replica, id, node).await.and_then(|report| match report.node {
+        found if found == id => Ok(report),
+        found => Err(format!("node {found} answers at its address")),
+    });
     (id, Asked { report, took: Some(begun.elapsed()) })
+}
+
+/// The report of whoever answers soon where a member is now: without a leader, the log does not learn of a move.
+pub(super) async fn ask_member(
+    replica: &Replica,
+    id: NodeId,
+    logged: &Node,
+) -> Result<Report, String> {
+    let node = Node { rpc: replica.consensus.rpc_of(id, logged), ..Node::default() };
+    let asked = tokio::time::timeout(REPORT_MAX, ask_remote(replica, &node, 0));
+    asked.await.map_err(|_| "did not answer in time")?
 }
 
 pub(super) async fn ask_remote(

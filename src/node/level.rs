@@ -11,8 +11,7 @@ use futures::future::join_all;
 use raft::{Consensus, Node, NodeId, Status};
 use storage::FIRST_LEVEL;
 
-use super::backend::Report;
-use super::removal;
+use super::backend::{Report, ask_member};
 use crate::admin::backend::held_up_by;
 use crate::commands::feature_level;
 use crate::keyspace::{Keyspace, level};
@@ -51,7 +50,7 @@ async fn known_by(replica: &Replica, id: NodeId, node: &Node) -> (NodeId, Option
     if id == own.node {
         return (id, Some(feature_level()));
     }
-    let report = removal::ask(replica, node).await;
+    let report = ask_member(replica, id, node).await.ok();
     let is_it = |report: &Report| report.node == id && report.cluster == own.cluster().to_string();
     (id, report.filter(is_it).map(|report| report.level))
 }

@@ -13,8 +13,8 @@ use std::time::Duration;
 use futures::future::join_all;
 use raft::{NodeId, Status};
 
-use super::backend::{facts, stay};
-use super::{events, orders, removal};
+use super::backend::{ask_member, facts, stay};
+use super::{events, orders};
 use crate::admin::{ClusterFacts, Code, Done, Refusal};
 use crate::server::{Barred, Replica, Request, Server};
 
@@ -110,6 +110,6 @@ async fn is_given_up(replica: &Replica, cluster: &String) -> bool {
         Err(_) => status.members.keys().copied().filter(|id| *id != status.node).collect(),
     };
     let reports =
-        join_all(missed.iter().map(|id| removal::ask(replica, &status.members[id]))).await;
+        join_all(missed.iter().map(|id| ask_member(replica, *id, &status.members[id]))).await;
     reports.iter().flatten().any(|report| report.marks.given_up.contains(cluster))
 }

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use raft::{Node, Status};
+use raft::Status;
 
-use super::backend::{self, Report};
+use super::backend::{Report, ask_member};
 use crate::server::{Barred, Replica, Server};
 
 /// Between two rounds of asking.
@@ -38,10 +38,7 @@ async fn was_removed(replica: &Replica) -> bool {
         return true;
     }
     let others = own.members.iter().filter(|(id, _)| **id != own.node);
-    // Its log does not tell of those that have moved since.
-    let found = |id, node| Node { rpc: replica.consensus.rpc_of(id, node), ..Node::default() };
-    let others = Vec::from_iter(others.map(|(id, node)| found(*id, node)));
-    let reports = join_all(others.iter().map(|node| ask(replica, node))).await;
+    let reports = join_all(others.map(|(id, node)| ask_member(replica, *id, node))).await;
     let cluster = replica.identity.cluster().to_string();
     reports.iter().flatten().any(|report| report.proves(&cluster, &own))
 }
@@ -50,12 +47,6 @@ async fn was_removed(replica: &Replica) -> bool {
 fn knows_of_it(own: &Status) -> bool {
     let is_committed = own.applied >= own.membership_index;
     is_committed && !own.members.is_empty() && !own.members.contains_key(&own.node)
-}
-
-/// What a member says of itself, if it answers soon.
-pub(super) async fn ask(replica: &Replica, node: &Node) -> Option<Report> {
-    let asked = backend::ask_remote(replica, node, 0);
-    tokio::time::timeout(backend::REPORT_MAX, asked).await.ok()?.ok()
 }
 
 impl Report {
@@ -70,6 +61,8 @@ impl Report {
 
 #[cfg(test)]
 mod tests {
+    use raft::Node;
+
     use super::*;
 
     #[test]
