@@ -6,7 +6,7 @@ use std::io;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
@@ -113,7 +113,10 @@ pub(crate) struct Inner<S: StateMachine> {
     pub status: watch::Receiver<Status>,
     local: Arc<LocalReads>,
     barrier: Barrier,
+    pub snapshots: Arc<Snapshots>,
     receiver: Arc<Receiver>,
+    /// Whether consensus was asked to end.
+    pub is_stopping: AtomicBool,
     /// Held by the one change of membership that runs.
     pub(crate) changes: tokio::sync::Mutex<()>,
     /// The index that a snapshot shall hold.
@@ -250,6 +253,8 @@ impl<S: StateMachine> Consensus<S> {
             local,
             barrier,
             receiver: Arc::new(Receiver::new(Arc::clone(&snapshots))),
+            snapshots,
+            is_stopping: AtomicBool::new(false),
             changes: tokio::sync::Mutex::new(()),
             wanted: AtomicU64::new(0),
             growth,
@@ -260,7 +265,7 @@ impl<S: StateMachine> Consensus<S> {
             log: flushed,
             tasks,
         });
-        keeper::start(&inner, snapshots, on_fault);
+        keeper::start(&inner, on_fault);
         greeting::start(&inner);
         Ok(Self(inner))
     }
@@ -436,8 +441,9 @@ impl<S: StateMachine> Consensus<S> {
     /// Ends consensus and waits until the state machine is closed. Leadership should have been
     /// handed over before.
     pub async fn shutdown(&self) {
+        self.0.is_stopping.store(true, Ordering::Release);
         let _ = self.0.raft.shutdown().await;
-        self.0.receiver.close();
+        self.0.snapshots.close();
         let worker = self.0.worker.lock().take();
         if let Some(ended) = worker {
             let _ = ended.await;

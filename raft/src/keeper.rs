@@ -42,15 +42,11 @@ impl<S: StateMachine> Consensus<S> {
 }
 
 /// Starts its tasks on the current runtime. They end with the shard.
-pub(crate) fn start<S: StateMachine>(
-    inner: &Arc<Inner<S>>,
-    snapshots: Arc<Snapshots>,
-    on_fault: OnFault,
-) {
+pub(crate) fn start<S: StateMachine>(inner: &Arc<Inner<S>>, on_fault: OnFault) {
     tokio::spawn(house(Arc::downgrade(inner), Arc::clone(&inner.growth)));
     tokio::spawn(crate::probe::run(Arc::downgrade(inner)));
     tokio::spawn(log_addresses(Arc::downgrade(inner)));
-    tokio::spawn(renew(Arc::downgrade(inner), snapshots));
+    tokio::spawn(renew(Arc::downgrade(inner), Arc::clone(&inner.snapshots)));
     tokio::spawn(local_reads(Arc::downgrade(inner), on_fault));
 }
 
@@ -152,6 +148,8 @@ async fn local_reads<S: StateMachine>(inner: Weak<Inner<S>>, on_fault: OnFault) 
     let Some(inner) = inner.upgrade() else { return };
     inner.local().forbid();
     match inner.metrics().running_state {
+        // If it waits for room, it ends only by an error, when its log is closed.
+        Err(_) if inner.is_stopping.load(Ordering::Acquire) => {}
         Err(Fatal::Stopped) => {}
         Err(fatal) => on_fault(&format!("consensus failed: {fatal}")),
         // Whoever comes to an end says so before.

@@ -375,7 +375,13 @@ impl Parts {
     /// Ends a replica's part in its cluster; its files can be moved then.
     pub async fn close(&self, replica: &Replica) {
         self.service.unregister(SHARD);
-        let _ = tokio::time::timeout(CLOSE_MAX, replica.consensus.shutdown()).await;
+        let ended = tokio::time::timeout(CLOSE_MAX, replica.consensus.shutdown());
+        // Consensus waits for the log, and one that waits for room gives up only when it is closed.
+        let _ = futures::join!(ended, async {
+            if replica.wal.awaits_room() {
+                replica.wal.close();
+            }
+        });
         replica.wal.close();
     }
 }

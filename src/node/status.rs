@@ -73,7 +73,9 @@ pub(super) async fn hand_over(replica: &Replica) {
 /// Hands leadership over, ends consensus, and leaves nothing for the next start to repeat.
 pub(super) async fn stop(server: &Arc<Server>, parts: &Parts) {
     let replica = server.replica.load_full();
-    hand_over(&replica).await;
+    if !replica.wal.awaits_room() {
+        hand_over(&replica).await;
+    }
     parts.close(&replica).await;
     let store = replica.current.load_full();
     let flushed = tokio::task::spawn_blocking(move || store.close());

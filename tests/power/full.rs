@@ -242,17 +242,22 @@ fn fill_log(node: &Node) {
 const WITHOUT_RESERVE: [&str; 2] =
     ["--set=storage.disk_reserve_bytes=0", "--set=raft.write_timeout_ms=1000"];
 
-#[test]
-fn a_leader_whose_log_gets_no_file_keeps_nobody_from_deleting() {
-    let Some(machines) = Machines::with(3, MEGABYTES, &WITHOUT_RESERVE) else { return };
+/// Three nodes that are all short of room, so that the leader does not hand over in good time.
+fn short_of_room() -> Option<Machines> {
+    let machines = Machines::with(3, MEGABYTES, &WITHOUT_RESERVE)?;
     let cluster = &machines.cluster;
-    // The others are short of room, too, so it does not hand over in good time.
     for node in &cluster.nodes {
         assert_eq!(node.say("CONFIG SET storage.disk_free_min 360mb"), "OK");
     }
     cluster
         .wait_for("refusals", |c| c.nodes.iter().all(|it| is_refusal(&it.ask(&["SET", "k", "v"]))));
-    let nodes = machines.by_role();
+    Some(machines)
+}
+
+#[test]
+fn a_leader_whose_log_gets_no_file_keeps_nobody_from_deleting() {
+    let Some(machines) = short_of_room() else { return };
+    let (cluster, nodes) = (&machines.cluster, machines.by_role());
     let (full, other) = (&cluster.nodes[nodes[0]], &cluster.nodes[nodes[1]]);
     while_all_is_taken(&machines.disks[nodes[0]], u64::MAX, || {
         fill_log(full);
@@ -262,6 +267,18 @@ fn a_leader_whose_log_gets_no_file_keeps_nobody_from_deleting() {
     // A write is forwarded; only a read waits until the node has caught up.
     cluster.wait_for("it to catch up", |_| !full.ask(&["GET", "k"]).is_error());
     cluster.assert_equal_digests();
+}
+
+#[test]
+fn a_member_whose_log_gets_no_file_can_be_stopped() {
+    let Some(mut machines) = short_of_room() else { return };
+    let (nodes, cluster) = (machines.by_role(), &mut machines.cluster);
+    while_all_is_taken(&machines.disks[nodes[0]], u64::MAX, || {
+        fill_log(&cluster.nodes[nodes[0]]);
+        cluster.wait_for("a deletion", |c| !c.nodes[nodes[1]].ask(&["DEL", "k"]).is_error());
+        let full = &mut cluster.nodes[nodes[0]];
+        assert_eq!(full.stop(), Some(0), "{}", full.log());
+    });
 }
 
 #[test]

@@ -243,6 +243,11 @@ impl Snapshots {
         done
     }
 
+    /// Nothing waits for room from now on.
+    pub fn close(&self) {
+        self.is_closed.store(true, Ordering::Relaxed);
+    }
+
     /// Writes the manifest, gives the directory its name and makes it the current snapshot.
     fn publish(&self, path: &Path, manifest: Manifest) -> io::Result<SnapshotDir> {
         let target = self.free_path(&manifest.name());

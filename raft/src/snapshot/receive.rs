@@ -9,7 +9,6 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use parking_lot::{Mutex, MutexGuard};
 use proto::node::v1::{SnapshotChunk, SnapshotFile, SnapshotWant};
@@ -62,11 +61,6 @@ impl Receiver {
     /// Whether a snapshot is arriving now.
     pub fn is_receiving(&self) -> bool {
         self.state.lock().streaming
-    }
-
-    /// What has arrived waits for room no longer.
-    pub fn close(&self) {
-        self.snapshots.is_closed.store(true, Ordering::Relaxed);
     }
 
     /// Looks at what is here already. Returns the number of the transfer and what is missing.
