@@ -18,6 +18,8 @@
 //! * A session exists only for the user who has opened it.
 //! * Who is evicted follows from the log alone.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::io;
 use std::ops::ControlFlow;
 
@@ -41,6 +43,8 @@ const ANSWER_BYTES_MAX: usize = 1 << 20;
 const LIMITS: Totals = Totals { sessions: 16_384, bytes: 256 << 20 };
 /// An eviction looks at all sessions, so it makes room for many: one part of so many of a limit.
 const EVICTED_PART: u64 = 64;
+/// Below this feature level an eviction does not ask whose a session is.
+const FAIR_EVICTION_LEVEL: u32 = 3;
 
 /// A reply, and the log index at which it was first given.
 type Answer = (Reply, u64);
@@ -218,6 +222,9 @@ impl Totals {
         }
         let mut sessions = Session::all(txn)?;
         sessions.sort_by_key(rank);
+        if txn.level() >= FAIR_EVICTION_LEVEL {
+            heaviest_users_first(&mut sessions, measure);
+        }
         for session in sessions {
             session.delete(txn);
             (self.sessions, self.bytes) = (self.sessions - 1, self.bytes - session.bytes);
@@ -227,6 +234,17 @@ impl Totals {
         }
         Ok(())
     }
+}
+
+/// Orders sessions by what their user has left when their turn comes, so that nobody drives out one who has less.
+fn heaviest_users_first(sessions: &mut [Session], measure: fn(&Totals) -> u64) {
+    let (mut by_user, mut left) = (BTreeMap::new(), BTreeMap::new());
+    for session in sessions.iter().rev() {
+        let held = by_user.entry(session.user).or_insert(0);
+        *held += measure(&Totals { sessions: 1, bytes: session.bytes });
+        left.insert(session.id, *held);
+    }
+    sessions.sort_by_key(|session| Reverse(left[&session.id]));
 }
 
 fn session_name(id: u64) -> Vec<u8> {
@@ -352,6 +370,19 @@ mod tests {
         assert_eq!(log.write(2, 1, Reply::OK).0, no_session());
         assert_eq!(log.write(1, 1, Reply::OK).0, Reply::Integer(1));
         assert_eq!(log.rows(), 1 + 3 + 2);
+    }
+
+    #[test]
+    fn who_opens_too_many_sessions_loses_its_own() {
+        let mut log = Log::with_sessions(&[1]);
+        let mut txn = log.store.begin();
+        txn.set_level(FAIR_EVICTION_LEVEL);
+        log.store.commit(txn, Bytes::new()).unwrap();
+        for session in 2..9 {
+            log.apply(USER + 1, &Item { session, ..Item::default() }, Reply::OK);
+        }
+        assert_eq!(log.write(1, 1, Reply::OK).0, Reply::OK);
+        assert_eq!(log.rows(), 1 + 3 + 1);
     }
 
     #[test]
