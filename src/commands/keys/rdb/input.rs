@@ -14,7 +14,7 @@ pub const ENCODED: u8 = 0xc0;
 pub const INT8: u8 = 0;
 pub const INT16: u8 = 1;
 pub const INT32: u8 = 2;
-const LZF: u8 = 3;
+pub const LZF: u8 = 3;
 /// Lengths that do not fit 6 or 14 bits.
 pub const LENGTH32: u8 = 0x80;
 pub const LENGTH64: u8 = 0x81;

@@ -22,6 +22,9 @@ mod listpack;
 mod lzf;
 mod module;
 mod output;
+mod part;
+mod reader;
+mod scanner;
 mod stream;
 #[cfg(test)]
 mod tests;
@@ -32,6 +35,8 @@ use input::{Input, array, byte, take};
 pub use libraries::{dump_libraries, restore_libraries};
 pub(super) use module::write as write_module;
 pub(super) use output::Output;
+pub use part::{ELEMENT_WEIGHT, Key, PART_WEIGHT, Part, Record};
+pub use reader::{is_rdb, read_file};
 pub(super) use stream::write as write_stream;
 use stream::{StreamValue, Version};
 
@@ -67,6 +72,10 @@ const HASH_2: u8 = 22;
 /// With deadlines of fields, as Redis has them.
 pub(super) const HASH_METADATA: u8 = 24;
 const HASH_LISTPACK_EX: u8 = 25;
+/// Of Redis 8.6 and 8.8. These are read from files only.
+const STREAM_4: u8 = 26;
+const STREAM_5: u8 = 27;
+const ARRAY: u8 = 28;
 /// No value of a key, but the source of a library of functions.
 const LIBRARY: u8 = 245;
 

@@ -7,16 +7,30 @@ use super::{MODULE, Output, Value, score};
 use crate::commands::modules::{Dumped, ModuleType};
 use crate::commands::{Result, bloom, count_min, json};
 
-const END: u64 = 0;
-const UNSIGNED: u64 = 2;
-const DOUBLE: u64 = 4;
-const BUFFER: u64 = 5;
+pub const END: u64 = 0;
+pub const SIGNED: u64 = 1;
+pub const UNSIGNED: u64 = 2;
+pub const FLOAT: u64 = 3;
+pub const DOUBLE: u64 = 4;
+pub const BUFFER: u64 = 5;
+
+const LETTERS: &str = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
 /// The nine letters of its name in six bits each, and its version in ten.
 fn id(of: &ModuleType) -> u64 {
-    const LETTERS: &str = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     let digits = of.kind.name().chars().filter_map(|letter| LETTERS.find(letter));
     digits.fold(0, |id, digit| id << 6 | digit as u64) << 10 | of.version
+}
+
+/// The type that has an id, if it is built in.
+pub fn known(named: u64) -> Option<ModuleType> {
+    [json::TYPE, bloom::TYPE, count_min::TYPE].into_iter().find(|it| id(it) == named)
+}
+
+/// An id, for people.
+pub fn describe(id: u64) -> String {
+    let letter = |at: u64| char::from(LETTERS.as_bytes()[(id >> (10 + 6 * at)) as usize & 0x3f]);
+    format!("the type {} (version {})", String::from_iter((0..9).rev().map(letter)), id & 0x3ff)
 }
 
 pub fn write(of: &ModuleType, view: &View<'_>, key: &[u8]) -> Result<Output> {
@@ -43,8 +57,7 @@ pub fn write(of: &ModuleType, view: &View<'_>, key: &[u8]) -> Result<Output> {
 }
 
 pub(super) fn read(input: &mut Input<'_>) -> Option<Value> {
-    let named = input.length()?;
-    let of = [json::TYPE, bloom::TYPE, count_min::TYPE].into_iter().find(|it| id(it) == named)?;
+    let of = known(input.length()?)?;
     let mut parts = Vec::new();
     loop {
         input.steps.spend(ELEMENT_STEPS).ok()?;

@@ -20,9 +20,9 @@ use bytes::Bytes;
 use resp::number;
 use storage::{Group, Millis, StreamFacts, StreamId, StreamMut};
 
-use super::Output;
 use super::input::{Input, array};
 use super::listpack::{self, Listpack};
+use super::{Output, Part};
 use crate::commands::Result;
 use crate::commands::streams::Progress;
 
@@ -75,6 +75,12 @@ type Delivery = (Millis, u64);
 /// Reads a stream.
 pub fn read(input: &mut Input<'_>, version: Version) -> Option<StreamValue> {
     let entries = input.each(node)?.concat();
+    let (len, end) = read_end(input, version)?;
+    (len == entries.len() as u64).then_some(StreamValue { entries, ..end })
+}
+
+/// Reads what follows the entries: their number, and the stream without them.
+pub fn read_end(input: &mut Input<'_>, version: Version) -> Option<(u64, StreamValue)> {
     let len = input.length()?;
     let mut facts = StreamFacts { last_id: id(input)?, added: len, ..StreamFacts::default() };
     if version >= Version::Redis7 {
@@ -84,8 +90,7 @@ pub fn read(input: &mut Input<'_>, version: Version) -> Option<StreamValue> {
     }
     let groups = input.each(|input| group(input, version))?;
     let has_counted = version >= Version::Redis7;
-    let stream = StreamValue { entries, facts, groups, has_counted };
-    (len == stream.entries.len() as u64).then_some(stream)
+    Some((len, StreamValue { entries: Vec::new(), facts, groups, has_counted }))
 }
 
 fn id(input: &mut Input<'_>) -> Option<StreamId> {
@@ -96,7 +101,7 @@ fn millis(input: &mut Input<'_>) -> Option<Millis> {
     array(&mut input.rest).map(u64::from_le_bytes)
 }
 
-fn node(input: &mut Input<'_>) -> Option<Vec<(StreamId, Vec<Bytes>)>> {
+pub fn node(input: &mut Input<'_>) -> Option<Vec<(StreamId, Vec<Bytes>)>> {
     let first = input.string()?[..].try_into().map(StreamId::of).ok()?;
     let mut rest = Elements(input.packed(listpack::elements)?.into_iter());
     let count = rest.number()?.checked_add(rest.number()?)?;
@@ -180,6 +185,18 @@ impl StreamValue {
             && ids().next_back().is_none_or(|last| *last <= self.facts.last_id)
             && differ(self.groups.iter().map(|group| &group.name))
             && self.groups.iter().all(|group| differ(group.consumers.iter().map(|it| &it.name)))
+    }
+
+    /// The parts that follow its entries.
+    pub fn into_end(self) -> Vec<Part> {
+        let mut parts = vec![Part::Facts(self.facts)];
+        for GroupValue { name: group, last_id, entries_read, consumers } in self.groups {
+            parts.push(Part::Group { name: group.clone(), last_id, entries_read });
+            for ConsumerValue { name, pending, .. } in consumers {
+                parts.push(Part::Consumer { group: group.clone(), name, pending });
+            }
+        }
+        parts
     }
 
     /// Makes it a stream of the store, of which there is none yet.
