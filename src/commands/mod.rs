@@ -69,6 +69,7 @@ pub use events::{Event, events};
 pub use hints::{Category, Group, Hints};
 pub use key_specs::{KeyFlags, KeySpec, Keys};
 pub use keys::Migration;
+pub(crate) use keys::{follow, rdb};
 pub use lookups::{likely_key, lookups};
 pub use modules::Module;
 pub use pika::PikaVerb;

@@ -35,7 +35,9 @@ pub(super) fn admit(restrictions: Restrictions, command: &Command) -> Result<(),
 
 /// The same of anything that writes.
 pub(super) fn admit_write(restrictions: Restrictions, may_grow: bool) -> Result<(), ReplyError> {
-    if restrictions.is_full && may_grow {
+    if restrictions.is_following {
+        Err(ReplyError::ReadOnly)
+    } else if restrictions.is_full && may_grow {
         Err(ReplyError::OutOfMemory)
     } else if restrictions.lacks_room && may_grow {
         Err(disk_full())

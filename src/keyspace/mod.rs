@@ -35,7 +35,7 @@ use resp::{Protocol, Reply, ReplyError};
 use storage::{Options, PREFETCHED_MAX, Restrictions, Shared, Store, Txn, View};
 
 use crate::commands::acl::{Caller, Users};
-use crate::commands::{self, SESSIONS_LEVEL, attempt, restrictions};
+use crate::commands::{self, SESSIONS_LEVEL, attempt, follow, restrictions};
 use budget::{Budget, Hurry};
 pub use observer::{Attempt, Observer};
 pub use sessions::last_incarnation;
@@ -70,6 +70,8 @@ pub struct Keyspace {
     sessions: Sessions,
     /// As their rows have them, those of the open transaction included.
     users: Arc<Users>,
+    /// Whether a migration runs, as its row says.
+    is_following: bool,
     home: Home,
     decoder: EntryDecoder,
     observer: Option<Arc<dyn Observer>>,
@@ -203,11 +205,13 @@ impl Keyspace {
         let store = home.open()?;
         let sessions = Sessions::load(&store)?;
         let users = Arc::new(users::load(&store)?);
+        let is_following = follow::is_on(&store.view(0, 0)).map_err(fault)?;
         let current = Arc::new(ArcSwap::new(store));
         Ok(Self {
             current,
             sessions,
             users,
+            is_following,
             home,
             decoder: EntryDecoder::default(),
             observer: None,
@@ -237,6 +241,7 @@ impl Keyspace {
     ) -> io::Result<Option<Vec<Outcome>>> {
         let store = self.current.load_full();
         let (mut txn, mut spent) = (store.begin(), 0.0);
+        txn.hold_time(self.is_following);
         let mut outcomes = Vec::with_capacity(entries.len());
         self.attempts.clear();
         self.callers.clear();
@@ -278,7 +283,8 @@ impl Keyspace {
         level::rise(txn, decoded.level)?;
         txn.set_entry(entry.index, broken::log_time(&decoded), decoded.seed);
         let Entry { lacks_replicas, is_full, lacks_room, .. } = decoded;
-        txn.restrictions = Restrictions { lacks_replicas, is_full, lacks_room };
+        let is_following = self.is_following;
+        txn.restrictions = Restrictions { lacks_replicas, is_full, lacks_room, is_following };
         if broken::skips(entry.index) {
             return Ok((decoded.batches.iter().map(broken::skipped).collect(), 0.0));
         }
@@ -344,6 +350,9 @@ impl Keyspace {
             txn.set_author(item.author);
             let first_change = txn.touched().changes().len();
             let (reply, index) = self.apply_once(txn, item, budget)?;
+            if item.user == users::SERVER {
+                self.heed_migration(txn)?;
+            }
             if let Some(origin) = batch.origin.filter(|_| item.waiter != 0) {
                 let changes = first_change..txn.touched().changes().len();
                 self.attempts.push(Attempt::new(origin, item, &reply, changes));
@@ -352,6 +361,14 @@ impl Keyspace {
             replies.push(if tells_index { reply.with_index(index) } else { reply });
         }
         Ok(replies)
+    }
+
+    /// Goes on by what the row of the migration says now; see [`follow`].
+    fn heed_migration(&mut self, txn: &mut Txn<'_>) -> io::Result<()> {
+        self.is_following = follow::is_on(&txn.view()).map_err(fault)?;
+        txn.restrictions.is_following = self.is_following;
+        txn.hold_time(self.is_following);
+        Ok(())
     }
 
     /// The reply to an item, and the index at which it was applied: an earlier one if its client has sent it before.
@@ -520,10 +537,10 @@ impl StateMachine for Keyspace {
             return Ok(None);
         }
         drop(store);
-        let before = (self.sessions.clone(), Arc::clone(&self.users));
+        let before = (self.sessions.clone(), Arc::clone(&self.users), self.is_following);
         let outcomes = self.apply_within(Some(Instant::now()), entries, &|_| applied.clone())?;
         if outcomes.is_none() {
-            (self.sessions, self.users) = before;
+            (self.sessions, self.users, self.is_following) = before;
         }
         Ok(outcomes)
     }
@@ -542,6 +559,7 @@ impl StateMachine for Keyspace {
         broken::spoil(&store)?;
         self.sessions = Sessions::load(&store)?;
         self.users = Arc::new(users::load(&store)?);
+        self.is_following = follow::is_on(&store.view(0, 0)).map_err(fault)?;
         self.observer.iter().for_each(|observer| observer.users_changed(Arc::clone(&self.users)));
         // Readers may hold the old store a moment longer; RocksDB needs its files until it is closed.
         self.current.swap(store).discard();

@@ -36,6 +36,7 @@ pub fn update(server: &Server) {
         lacks_room,
         lacks_replicas: lacks_replicas(&replica, &config),
         is_full: is_full(&replica, &config),
+        ..Restrictions::default()
     });
 }
 

@@ -47,6 +47,9 @@ pub struct Txn<'s> {
     /// Those of the entry that is being applied.
     pub restrictions: Restrictions,
     log_index: u64,
+    /// The time of the entry.
+    entry_time: Millis,
+    holds_time: bool,
     seed: [u64; 2],
     rng: Option<TxnRng>,
     steps: Steps,
@@ -66,6 +69,8 @@ pub struct Restrictions {
     pub is_full: bool,
     /// Too few members have room on their disks.
     pub lacks_room: bool,
+    /// The data is a copy of another server's. This follows from the state, not from what the leader says.
+    pub is_following: bool,
 }
 
 /// What a transaction changes besides rows.
@@ -119,6 +124,8 @@ impl<'s> Txn<'s> {
             state: State { root, ..State::default() },
             db: 0,
             log_index: 0,
+            entry_time: 0,
+            holds_time: false,
             seed: [0; 2],
             rng: None,
             steps: Steps::default(),
@@ -133,13 +140,22 @@ impl<'s> Txn<'s> {
     /// time unless that is later already.
     pub fn set_entry(&mut self, log_index: u64, now: Millis, seed: u64) {
         self.log_index = log_index;
+        self.entry_time = now;
+        self.hold_time(self.holds_time);
         let root = &mut self.state.root;
-        root.log_time = root.log_time.max(now);
         if root.hash_seed == 0 {
             root.hash_seed = seed | 1;
         }
         self.seed = [seed, 0];
         self.rng = None;
+    }
+
+    /// Keeps log time where it is, so that nothing more expires; or lets it go on, from the time of the entry.
+    pub fn hold_time(&mut self, holds: bool) {
+        self.holds_time = holds;
+        if !holds {
+            self.state.root.log_time = self.clock();
+        }
     }
 
     /// Begins an item of the entry, with randomness of its own.
@@ -179,6 +195,11 @@ impl<'s> Txn<'s> {
     /// Log time.
     pub fn now(&self) -> Millis {
         self.state.root.log_time
+    }
+
+    /// From when lifetimes count: log time, as it would be if it were not [held](Self::hold_time).
+    pub fn clock(&self) -> Millis {
+        self.entry_time.max(self.now())
     }
 
     /// Feature level: by which rules entries are applied.

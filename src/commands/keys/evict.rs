@@ -29,6 +29,10 @@ impl Parse for Evict {
 
 impl Write for Evict {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
+        // What the source of a migration sends next may build on any key.
+        if txn.restrictions.is_following {
+            return Ok(Reply::Integer(0));
+        }
         let (selected, mut evicted) = (txn.db(), 0);
         for (db, key, version) in &self.chosen {
             txn.select(*db);

@@ -55,7 +55,7 @@ impl<const MILLIS: bool, const ABSOLUTE: bool> Parse for SetDeadline<MILLIS, ABS
 
 impl<const MILLIS: bool, const ABSOLUTE: bool> Write for SetDeadline<MILLIS, ABSOLUTE> {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
-        let deadline = self.expiry.deadline(txn.now())?;
+        let deadline = self.expiry.deadline(txn.clock())?;
         let Some(header) = txn.header(&self.key)? else { return Ok(Reply::Integer(0)) };
         if !self.conditions.allow(header.deadline, deadline) {
             return Ok(Reply::Integer(0));

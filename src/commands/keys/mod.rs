@@ -12,11 +12,12 @@ mod evict;
 mod exists;
 mod expire;
 mod flush;
+pub(crate) mod follow;
 mod iterate;
 mod memory;
 mod migrate;
 mod object;
-mod rdb;
+pub(crate) mod rdb;
 mod rename;
 mod restore;
 mod sort;
@@ -33,6 +34,7 @@ use exists::{DbSize, Exists, Touch, Type};
 pub(super) use expire::Conditions;
 use expire::{Expire, ExpireAt, PExpire, PExpireAt, Persist};
 use flush::{FlushAll, FlushDb, SwapDb};
+use follow::Follow;
 use iterate::{Keys, RandomKey};
 pub(super) use iterate::{SCAN_COUNT, Scan, cursor};
 use memory::MemoryUsage;
@@ -314,6 +316,15 @@ pub(super) static SERVER_TABLE: &[Command] = &Command::family(
                 N_KEYS,
                 "Deletes keys that have not changed.",
                 "{db:integer key version:integer}...",
+            ),
+        Command::write::<Follow>("talus.follow", at_least(4), key_specs::NO_KEYS)
+            .internal()
+            .since_level(super::MIGRATION_LEVEL)
+            .docs(
+                "7.2.0",
+                "That of the requests in it",
+                "Applies what the source of a migration has sent.",
+                "expected progress source [word...]",
             ),
         Command::write::<Sweep>("talus.sweep", exactly(2), key_specs::NO_KEYS)
             .internal()

@@ -42,7 +42,7 @@ impl Write for Restore {
         if !self.replaces && txn.exists(&self.key)? {
             return Err(refuse("BUSYKEY Target key name already exists.").into());
         }
-        let deadline = self.deadline(txn.now())?;
+        let deadline = self.deadline(txn.clock())?;
         let mut value = rdb::decode(&self.payload, txn.steps())?;
         value.remove_expired(txn.now());
         txn.delete(&self.key)?;

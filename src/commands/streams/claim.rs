@@ -170,7 +170,7 @@ fn min_idle(args: &mut Args<'_>, command: &str) -> Result<Millis, ReplyError> {
 
 impl Write for XClaim {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
-        let now = txn.now();
+        let now = txn.clock();
         let mut stream = txn.stream(&self.key)?;
         let mut group = groups::find(&stream.read(), &self.key, &self.group)?;
         let claim = self.claim.as_ref().map_err(Clone::clone)?;

@@ -128,7 +128,7 @@ impl Write for GetEx {
             Change::None => {}
             Change::Persist => self.persist(txn)?,
             Change::Expire(expiry) => {
-                let deadline = expiry.positive("getex")?.deadline(txn.now())?;
+                let deadline = expiry.positive("getex")?.deadline(txn.clock())?;
                 txn.set_deadline(&self.key, Some(deadline))?;
             }
         }

@@ -116,7 +116,7 @@ impl Write for Set {
         }
         // A time beyond all clocks is refused even if nothing would be stored.
         if let Lifetime::Until(expiry) = &self.lifetime {
-            expiry.deadline(txn.now())?;
+            expiry.deadline(txn.clock())?;
         }
         let old = if self.returns_old { txn.string(&self.key)? } else { None };
         let (allowed, reply) = self.check_condition(txn)?;
@@ -161,7 +161,7 @@ impl Set {
 
 /// Stores a value that expires. One that has expired already leaves no key behind.
 fn store_until(txn: &mut Txn<'_>, key: &[u8], value: &[u8], expiry: &Expiry) -> Result<()> {
-    let deadline = expiry.deadline(txn.now())?;
+    let deadline = expiry.deadline(txn.clock())?;
     Ok(txn.set_string(key, value, Some(deadline))?)
 }
 

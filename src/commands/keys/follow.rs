@@ -1,0 +1,128 @@
+//! TALUS.FOLLOW: a step of a migration, in which the cluster follows another server as its replica.
+//!
+//! The requests of the source and the record of how far they go are applied together, and only where that record
+//! is what the proposer expects. So each is applied once, whoever leads and whoever believes to.
+//!
+//! | system row | value; `src/migrate/` alone looks into them |
+//! |---|---|
+//! | `migration` | how far it has come |
+//! | `migration:source` | whom it follows |
+//!
+//! Invariants, which the keyspace keeps for as long as the rows are there
+//! * Nobody else writes, as at a replica of Redis.
+//! * Log time stands still. A key ends when the source deletes it: until then that may have given it a later deadline,
+//!   which is still on its way.
+
+use bytes::Bytes;
+use resp::{Reply, ReplyError, Request};
+use storage::{Restrictions, Txn, View};
+
+use crate::commands::errors::refuse;
+use crate::commands::{self, Args, DATABASES, Error, Parse, Result, Write, restrictions};
+
+const PROGRESS_ROW: &[u8] = b"migration";
+const SOURCE_ROW: &[u8] = b"migration:source";
+
+/// The code of the error with which a step is refused that does not continue what is there.
+pub const OUTDATED: &str = "OUTDATED";
+
+/// TALUS.FOLLOW expected progress source [db count word [word ...] ...]
+#[derive(Default)]
+pub struct Follow {
+    /// How the record of progress must begin.
+    pub expected: Bytes,
+    /// The next one. Empty ends the migration.
+    pub progress: Bytes,
+    /// Empty, unless this step begins the migration.
+    pub source: Bytes,
+    /// Each with its database. If one fails, nothing is applied.
+    pub requests: Vec<(u32, Request)>,
+}
+
+/// Whether a migration runs.
+pub fn is_on(view: &View<'_>) -> storage::Result<bool> {
+    Ok(view.system(PROGRESS_ROW)?.is_some())
+}
+
+/// Its source and its progress.
+pub fn rows(view: &View<'_>) -> storage::Result<Option<(Bytes, Bytes)>> {
+    let Some(source) = view.system(SOURCE_ROW)? else { return Ok(None) };
+    Ok(view.system(PROGRESS_ROW)?.map(|progress| (source, progress)))
+}
+
+impl Parse for Follow {
+    fn parse(args: &mut Args<'_>) -> Result<Self, ReplyError> {
+        let (expected, progress, source) = (args.bytes()?, args.bytes()?, args.bytes()?);
+        let mut requests = Vec::new();
+        while !args.is_empty() {
+            let (db, count) = (args.database()?, args.number_or(ReplyError::NotPositive)?);
+            requests.push((db, args.take(count)?));
+        }
+        Ok(Self { expected, progress, source, requests })
+    }
+}
+
+impl Write for Follow {
+    fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
+        match txn.get_system(PROGRESS_ROW)? {
+            // It was proposed again, since nobody knew what had become of it.
+            Some(old) if old == self.progress => return Ok(Reply::OK),
+            Some(old) if self.source.is_empty() && old.starts_with(&self.expected) => {}
+            None if !self.source.is_empty() => self.begin(txn)?,
+            _ => return Err(refuse(format!("{OUTDATED} the migration has gone on")).into()),
+        }
+        self.run_all(txn)?;
+        if self.progress.is_empty() {
+            [PROGRESS_ROW, SOURCE_ROW].into_iter().for_each(|row| txn.delete_system(row));
+        } else {
+            txn.put_system(PROGRESS_ROW, &self.progress);
+        }
+        Ok(Reply::OK)
+    }
+}
+
+impl Follow {
+    /// As it is proposed.
+    pub fn into_request(self) -> Request {
+        let mut words = vec!["TALUS.FOLLOW".into(), self.expected, self.progress, self.source];
+        for (db, request) in self.requests {
+            words.extend([db.to_string().into(), request.len().to_string().into()]);
+            words.extend(request);
+        }
+        words
+    }
+
+    fn begin(&self, txn: &mut Txn<'_>) -> Result<()> {
+        let libraries = commands::run(txn, &["FUNCTION".into(), "LIST".into()])?;
+        let view = txn.view();
+        let has_keys = (0..DATABASES).any(|db| view.in_database(db, || view.key_count() > 0));
+        drop(view);
+        if has_keys || libraries != Reply::EMPTY_ARRAY {
+            return Err(refuse("ERR the cluster has keys or functions, which would be lost").into());
+        }
+        txn.put_system(SOURCE_ROW, &self.source);
+        Ok(())
+    }
+
+    fn run_all(&self, txn: &mut Txn<'_>) -> Result<()> {
+        let lookups = self.requests.iter().flat_map(|(db, it)| commands::lookups(*db, it));
+        txn.read_ahead(self.requests.len(), lookups);
+        let of_entry = txn.restrictions;
+        txn.restrictions = Restrictions { is_following: false, ..of_entry };
+        let done = self.requests.iter().try_for_each(|(db, request)| run(txn, *db, request));
+        txn.restrictions = of_entry;
+        done
+    }
+}
+
+fn run(txn: &mut Txn<'_>, db: u32, request: &[Bytes]) -> Result<()> {
+    restrictions::admit_all(txn, [request].into_iter())?;
+    txn.select(db);
+    match commands::run(txn, request) {
+        Ok(Reply::Error(error)) | Err(Error::Reply(error)) => {
+            let name = request.first().map(|name| name.escape_ascii().to_string());
+            Err(refuse(format!("ERR {} fails here: {error}", name.unwrap_or_default())).into())
+        }
+        done => done.map(drop),
+    }
+}
