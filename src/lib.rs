@@ -16,6 +16,7 @@ pub mod fault;
 pub mod identity;
 pub mod keyspace;
 mod members;
+mod migrate;
 pub mod node;
 pub mod router;
 pub mod server;

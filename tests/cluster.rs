@@ -15,10 +15,14 @@ mod doors;
 mod exporter;
 #[path = "cluster/failover.rs"]
 mod failover;
+#[path = "cluster/following.rs"]
+mod following;
 #[path = "cluster/heavy.rs"]
 mod heavy;
 #[path = "cluster/identity.rs"]
 mod identity;
+#[path = "cluster/import.rs"]
+mod import;
 #[path = "cluster/join.rs"]
 mod join;
 #[path = "cluster/leaders.rs"]
@@ -60,6 +64,8 @@ mod rolling;
 mod scripts;
 #[path = "cluster/settings.rs"]
 mod settings;
+#[path = "cluster/sources.rs"]
+mod sources;
 #[path = "cluster/stats.rs"]
 mod stats;
 #[path = "cluster/strangers.rs"]

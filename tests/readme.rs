@@ -20,7 +20,7 @@ const NOT_RUN: [(&str, &str); 5] = [
 ];
 
 /// Commands that serve until they are stopped.
-const SERVERS: [&str; 3] = ["make run", "talus serve", "talus playground --"];
+const SERVERS: [&str; 4] = ["make run", "talus serve", "talus playground --", "redis-server"];
 
 /// What the commands mean here: `make` builds nothing, clients fail when the server answers with an
 /// error, and all ends when whoever holds the standard input is gone.
@@ -37,7 +37,7 @@ serve() {
   local log=server-$((++servers)).log _
   "$@" >"$log" 2>&1 &
   for _ in $(seq 600); do
-    if grep -q ready "$log"; then return; fi
+    if grep -q -e ready -e Ready "$log"; then return; fi
     kill -0 $! || break
     sleep 0.1
   done

@@ -82,7 +82,7 @@ fn commands_know_neither_network_nor_clock() {
 }
 
 /// What `src/` consists of: each knows some of those after it, and none before.
-const ROOMS: [&str; 19] = [
+const ROOMS: [&str; 20] = [
     "node",
     "cli",
     "admin",
@@ -91,6 +91,7 @@ const ROOMS: [&str; 19] = [
     "router",
     "threads",
     "keyspace",
+    "migrate",
     "clients",
     "commands",
     "lua",

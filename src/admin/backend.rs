@@ -2,6 +2,7 @@
 //!
 //! HTTP, gRPC and the command line all speak these types, so that a verb means the same on each.
 
+use super::migration;
 use super::preflight::Preflight;
 use super::refusal::Refusal;
 use crate::config::live::Shown;
@@ -38,6 +39,10 @@ pub trait AdminBackend: Send + Sync + 'static {
     fn metrics(&self) -> String;
     /// The configuration of this node.
     fn settings(&self) -> Vec<Shown>;
+    /// How the migration from another server is doing.
+    fn migration(&self) -> Answer<'_, migration::Status>;
+    /// Begins or ends one.
+    fn migrate(&self, order: migration::Order) -> Answer<'_, Done>;
 }
 
 /// Who somebody says they are.
@@ -59,6 +64,8 @@ pub enum Right {
     SeeSettings,
     /// To change anything.
     Change,
+    /// To make the cluster a replica of another server, and to see how that goes.
+    Migrate,
 }
 
 impl Right {
@@ -68,6 +75,7 @@ impl Right {
             Right::Look => &["INFO"],
             Right::SeeSettings => &["CONFIG", "GET", "*"],
             Right::Change => &["CONFIG", "SET", "", ""],
+            Right::Migrate => &["REPLICAOF", "NO", "ONE"],
         }
     }
 }

@@ -88,6 +88,7 @@ fn login(address: SocketAddr, encoded: &[u8]) -> Option<Login> {
 
 fn right_to(request: &Request) -> Right {
     match request.uri().path() {
+        path if path.starts_with("/v1/migration") => Right::Migrate,
         _ if !reads(request) => Right::Change,
         // Writes wait for it, and every replica reads all its data.
         "/v1/digest" => Right::Change,

@@ -13,6 +13,7 @@
 pub mod backend;
 mod gates;
 mod listener;
+pub mod migration;
 mod preflight;
 pub mod refusal;
 pub mod routes;

@@ -1,6 +1,7 @@
 //! Every path, its handler and its description.
 
 use super::backend::{Action, AdminBackend, ClusterView, DigestView, Done, NewMember};
+use super::migration::{self, abort_migration, cut_over, start_migration};
 use super::preflight::Preflight;
 use super::refusal::{Code, Refusal};
 use crate::config::live::Shown;
@@ -15,11 +16,11 @@ use std::sync::Arc;
 use storage::SLOTS;
 use utoipa::{IntoParams, OpenApi, ToSchema};
 
-type Backend = State<Arc<dyn AdminBackend>>;
+pub(super) type Backend = State<Arc<dyn AdminBackend>>;
 type Member = Result<Path<u64>, PathRejection>;
 type Forced = Result<Query<Force>, QueryRejection>;
-type Input<T> = Result<Json<T>, JsonRejection>;
-type Output<T> = Result<Json<T>, Refusal>;
+pub(super) type Input<T> = Result<Json<T>, JsonRejection>;
+pub(super) type Output<T> = Result<Json<T>, Refusal>;
 
 /// What is for everybody.
 pub fn open() -> Router<Arc<dyn AdminBackend>> {
@@ -49,6 +50,11 @@ pub fn guarded() -> Router<Arc<dyn AdminBackend>> {
         .route("/v1/verify", post(verify))
         .route("/v1/recover", post(recover))
         .route("/v1/config", get(config))
+        .route(
+            "/v1/migration",
+            get(migration::migration).post(start_migration).delete(abort_migration),
+        )
+        .route("/v1/migration/cutover", post(cut_over))
 }
 
 /// The description of the interface.
@@ -75,6 +81,10 @@ pub fn guarded() -> Router<Arc<dyn AdminBackend>> {
         verify,
         recover,
         config,
+        migration::migration,
+        migration::start_migration,
+        migration::cut_over,
+        migration::abort_migration,
     )
 )]
 pub struct Description;

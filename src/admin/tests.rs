@@ -122,6 +122,14 @@ impl AdminBackend for Fake {
     fn settings(&self) -> Vec<Shown> {
         Live::new(crate::config::Loaded::default()).show()
     }
+
+    fn migration(&self) -> Answer<'_, migration::Status> {
+        async { Ok(migration::Status::default()) }.boxed()
+    }
+
+    fn migrate(&self, _: migration::Order) -> Answer<'_, Done> {
+        self.snapshot()
+    }
 }
 
 pub(crate) fn limits(token: &str) -> Limits {
@@ -299,6 +307,7 @@ async fn without_a_token_others_than_this_machine_need_a_user_with_the_right() {
         (there, "db", "", "GET", "/health/ready", 200),
         (there, "db", ANN, "GET", "/metrics", 200),
         (there, "db", ANN, "GET", "/v1/config", 403),
+        (there, "db", ANN, "GET", "/v1/migration", 403),
         (there, "db", ANN, "GET", "/v1/digest", 403),
         (there, "db", ANN, "POST", "/v1/snapshot", 403),
     ] {
@@ -352,7 +361,7 @@ async fn every_path_is_described() {
     let (_, description) = server.ask("GET /api/openapi.json", "").await;
     let paths = description["paths"].as_object().expect("paths");
     let verbs: usize = paths.values().filter_map(Value::as_object).map(serde_json::Map::len).sum();
-    assert_eq!((paths.len(), verbs), (19, 19));
+    assert_eq!((paths.len(), verbs), (21, 23));
     for path in paths.keys() {
         let path = path.replace("{id}", "3");
         let statuses = [

@@ -2,6 +2,7 @@
 
 use super::client::Client;
 use super::failure::Failure;
+use crate::migrate::Endpoint;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use clap::Args;
 use std::path::{Path, PathBuf};
@@ -36,6 +37,18 @@ impl Access {
             trust(&mut client, file)?;
         }
         Ok(client)
+    }
+
+    /// A port for Redis clients, with user and CA as for HTTP unless it has its own.
+    pub fn complete(&self, mut endpoint: Endpoint) -> Result<Endpoint, Failure> {
+        if let (None, Some(file)) = (&endpoint.password, &self.password_file) {
+            endpoint.user.get_or_insert_with(|| self.user.clone());
+            endpoint.password = Some(read(file)?);
+        }
+        if let (None, Some(file)) = (&endpoint.ca_cert, &self.ca_cert_file) {
+            endpoint.ca_cert = Some(read(file)?);
+        }
+        Ok(endpoint)
     }
 }
 

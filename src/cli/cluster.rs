@@ -10,6 +10,7 @@ use super::verify::Verified;
 use crate::admin::Preflight;
 use crate::admin::backend::{ClusterView, DigestView, Done, Health, ReplicaDigest};
 use crate::config::Config;
+use crate::migrate::Endpoint;
 use clap::{Args, Subcommand, ValueEnum};
 use serde::Serialize;
 use serde_json::json;
@@ -40,6 +41,19 @@ pub struct Remote {
 impl Remote {
     pub fn client(&self) -> Result<Client, Failure> {
         self.access.client(&self.url, Duration::from_secs(self.timeout.max(1)))
+    }
+
+    /// Where the leader serves Redis clients; or the first address, if that is one for such clients itself.
+    pub fn endpoint(&self) -> Result<Endpoint, Failure> {
+        let mut url = self.url.first().cloned().unwrap_or_default();
+        if !url.starts_with("redis://") && !url.starts_with("rediss://") {
+            let view: ClusterView = self.client()?.ask(Method::GET, "/v1/cluster", None)?;
+            let leader = view.members.iter().find(|member| Some(member.id) == view.leader);
+            let leader = leader.ok_or_else(|| Failure::new("the cluster has no leader"))?;
+            let scheme = if url.starts_with("https://") { "rediss" } else { "redis" };
+            url = format!("{scheme}://{}", leader.resp);
+        }
+        self.access.complete(super::import::endpoint(&url)?)
     }
 }
 

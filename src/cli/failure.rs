@@ -66,6 +66,12 @@ impl From<Vec<Problem>> for Failure {
     }
 }
 
+impl From<std::io::Error> for Failure {
+    fn from(error: std::io::Error) -> Failure {
+        Failure::new(error.to_string())
+    }
+}
+
 impl From<Refusal> for Failure {
     fn from(refusal: Refusal) -> Failure {
         Failure { reasons: vec![(refusal.message, refusal.help)], exit: FAILED }.not_asked()

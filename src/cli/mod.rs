@@ -12,6 +12,8 @@ mod configuration;
 mod doctor;
 mod failure;
 mod flags;
+mod import;
+mod migrate;
 mod playground;
 mod serve;
 pub mod startup;
@@ -53,6 +55,10 @@ enum Verb {
     /// Check this machine for the node that `serve` would run with the same options, and its cluster if it runs;
     /// exits with 1 after warnings, 2 after failures
     Doctor(doctor::Doctor),
+    /// Bring keys in from a file of Redis or from another server; exits with 2 if some were left out
+    Import(import::Import),
+    /// Move here from a Redis or a Valkey that goes on serving meanwhile
+    Migrate(migrate::Migrate),
     /// Check and show settings
     #[command(subcommand)]
     Config(configuration::Configuration),
@@ -88,6 +94,8 @@ impl Verb {
             Verb::Cluster(cluster) => cluster.run(),
             Verb::Top(top) => top.run(),
             Verb::Doctor(doctor) => Ok(doctor.run()),
+            Verb::Import(import) => import.run(),
+            Verb::Migrate(migrate) => migrate.run(),
             Verb::Config(configuration) => configuration.run().map(|()| ExitCode::SUCCESS),
             Verb::Tls(tls) => tls.run().map(|()| ExitCode::SUCCESS),
             Verb::Version { json } => {

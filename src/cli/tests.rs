@@ -55,8 +55,12 @@ fn help_names_values_by_what_they_are() {
         "MEMBER",
         "NAME",
         "NEW_MEMBER",
+        "NUMBER",
+        "PATTERN",
+        "POLICY",
         "PORT",
         "SECONDS",
+        "SIZE",
         "URL",
     ];
     for name in value_names(&Cli::command()) {

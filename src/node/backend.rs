@@ -225,6 +225,14 @@ impl AdminBackend for Backend {
     fn settings(&self) -> Vec<Shown> {
         self.server.config.show()
     }
+
+    fn migration(&self) -> Answer<'_, crate::migrate::Status> {
+        Box::pin(super::migration::status(self.server.replica.load_full()))
+    }
+
+    fn migrate(&self, order: crate::admin::migration::Order) -> Answer<'_, Done> {
+        Box::pin(super::migration::carry_out(self.server.replica.load_full(), order))
+    }
 }
 
 /// Whether this node has a part in the cluster that clients look for here: what else it knows is out

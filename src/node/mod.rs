@@ -16,6 +16,7 @@ mod evict;
 mod gate;
 mod join;
 mod level;
+mod migration;
 mod objection;
 mod orders;
 mod parts;
@@ -132,6 +133,7 @@ async fn serve(live: Live, original_is_gone: bool) -> Result<(), Failure> {
     tokio::spawn(join::find_members(Arc::clone(&server)));
     tokio::spawn(events::run(Arc::clone(&server)));
     tokio::spawn(server::announce_changes(Arc::clone(&server)));
+    tokio::spawn(migration::run(Arc::clone(&server)));
     tokio::spawn(priority::run(Arc::clone(&server)));
     tokio::spawn(verify::regularly(Arc::clone(&server)));
     tokio::spawn(level::run(Arc::clone(&server)));

@@ -1,0 +1,281 @@
+//! `talus import …`: keys of a file or of another server, into a running cluster or into the data for a new one.
+
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, BufReader, ErrorKind};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use clap::{Args, Subcommand};
+use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use storage::STRING_BYTES_MAX;
+
+use super::cluster;
+use super::failure::{Failure, data_failure};
+use super::say;
+use crate::commands::rdb;
+use crate::config::value::{Bytes, Value};
+use crate::identity::Seed;
+use crate::migrate::scan::{self, Place, Server, Worker};
+use crate::migrate::{
+    self, Connection, DryRun, Endpoint, Local, OnConflict, Remote, Report, Selection, Target,
+    Throttle, about, aof,
+};
+
+pub const SOURCE_HELP: &str = "redis[s]://[[USER]:PASSWORD@]HOST[:PORT], perhaps with ?password-file=FILE, \
+     and for TLS with ca-cert-file, cert-file and key-file likewise";
+
+/// The exit code when all has arrived but what is named as left out.
+const INCOMPLETE: u8 = 2;
+
+#[derive(Args)]
+pub struct Import {
+    #[command(flatten)]
+    remote: cluster::Remote,
+    /// Write no cluster, but an empty data directory, in which `talus serve` then founds one
+    #[arg(long, global = true, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+    /// Only read, and tell what would be imported
+    #[arg(long, global = true)]
+    dry_run: bool,
+    /// Only these databases
+    #[arg(long, global = true, value_name = "NUMBER", value_delimiter = ',')]
+    db: Vec<u32>,
+    /// Only keys that match, as for KEYS
+    #[arg(long = "match", global = true, value_name = "PATTERN")]
+    pattern: Option<String>,
+    /// What becomes of a key that the cluster has already
+    #[arg(long, global = true, value_name = "POLICY", default_value = "keep")]
+    on_conflict: OnConflict,
+    /// At most so much a second, such as 20mb; an element counts 128 bytes more than it has
+    #[arg(long, global = true, value_name = "SIZE", value_parser = size)]
+    rate: Option<u64>,
+    #[command(subcommand)]
+    source: Source,
+}
+
+#[derive(Subcommand)]
+enum Source {
+    /// From a snapshot of Redis or Valkey
+    Rdb {
+        #[arg(value_name = "FILE")]
+        file: PathBuf,
+    },
+    /// From an append-only file, a manifest, or the directory that has one
+    Aof {
+        #[arg(value_name = "FILE")]
+        file: PathBuf,
+        /// Count commands that do not exist here and leave them out, instead of failing at the first
+        #[arg(long)]
+        skip_unknown_commands: bool,
+        /// Where it is replayed first, which takes as much room as its data [default: that for temporary files]
+        #[arg(long, value_name = "DIR")]
+        scratch_dir: Option<PathBuf>,
+    },
+    /// From a running server, by SCAN: Pika, Kvrocks, a Redis that lets no replica follow
+    Scan {
+        #[arg(value_name = "URL", help = SOURCE_HELP)]
+        source: String,
+        /// So many connections to each side
+        #[arg(long, value_name = "COUNT", default_value_t = 4, value_parser = clap::value_parser!(u8).range(1..=64))]
+        parallel: u8,
+        /// Note here how far it has come, and go on from there if the file exists; it is removed at the end
+        #[arg(long, value_name = "FILE")]
+        resume: Option<PathBuf>,
+    },
+}
+
+/// Where keys go.
+enum Destination {
+    Nowhere,
+    Cluster(Endpoint, OnConflict),
+    /// The store is closed before its files are removed.
+    Seed(Local, Seed),
+}
+
+/// What all ways of one import share.
+struct Run {
+    destination: Destination,
+    selection: Selection,
+    throttle: Throttle,
+}
+
+impl Import {
+    pub fn run(self) -> Result<ExitCode, Failure> {
+        if matches!(self.source, Source::Scan { resume: Some(_), .. })
+            && (self.dry_run || self.data_dir.is_some())
+        {
+            return Err(Failure::new("--resume goes with neither --dry-run nor --data-dir"));
+        }
+        let selection = Selection { databases: self.db.clone(), pattern: self.pattern.clone() };
+        let run =
+            Run { destination: self.destination()?, selection, throttle: Throttle::new(self.rate) };
+        let report = match &self.source {
+            Source::Rdb { file } => run.rdb(file).map_err(about(file.display()))?,
+            Source::Aof { file, skip_unknown_commands, scratch_dir } => {
+                let scratch =
+                    Scratch::new(&scratch_dir.clone().unwrap_or_else(std::env::temp_dir))?;
+                run.aof(file, *skip_unknown_commands, &scratch.0)?
+            }
+            Source::Scan { source, parallel, resume } => {
+                let source = endpoint(source)?;
+                run.scan((0..*parallel).map(|_| Connection::open(&source)), resume.as_deref())?
+            }
+        };
+        let next = run.destination.finish(self.data_dir.as_deref())?;
+        say(text(&report, self.dry_run) + &next);
+        Ok(if report.left_out.count > 0 { INCOMPLETE.into() } else { ExitCode::SUCCESS })
+    }
+
+    fn destination(&self) -> Result<Destination, Failure> {
+        match &self.data_dir {
+            _ if self.dry_run => Ok(Destination::Nowhere),
+            None => Ok(Destination::Cluster(self.remote.endpoint()?, self.on_conflict)),
+            Some(dir) => {
+                let seed = Seed::begin(dir).map_err(data_failure)?;
+                Ok(Destination::Seed(Local::create(&seed.store_dir())?, seed))
+            }
+        }
+    }
+}
+
+impl Destination {
+    fn open(&self) -> io::Result<Box<dyn Target>> {
+        Ok(match self {
+            Self::Nowhere => Box::new(DryRun),
+            Self::Cluster(endpoint, policy) => {
+                Box::new(Remote::new(Connection::open(endpoint)?, *policy))
+            }
+            Self::Seed(store, _) => Box::new(store.share()),
+        })
+    }
+
+    /// Returns what to do next, if anything.
+    fn finish(self, dir: Option<&Path>) -> Result<String, Failure> {
+        let (Self::Seed(store, seed), Some(dir)) = (self, dir) else { return Ok(String::new()) };
+        store.close()?;
+        seed.finish().map_err(data_failure)?;
+        Ok(format!("`talus serve --data-dir {}` founds a cluster with them\n", dir.display()))
+    }
+}
+
+impl Run {
+    fn open(&self) -> io::Result<migrate::Import<'_>> {
+        Ok(migrate::Import::new(self.destination.open()?, &self.selection, &self.throttle))
+    }
+
+    fn rdb(&self, path: &Path) -> io::Result<Report> {
+        // The checksum comes last, and a cluster cannot take back what it has been given.
+        if let Destination::Cluster(..) = self.destination {
+            let unlimited = Throttle::new(None);
+            read_rdb(
+                path,
+                "checking",
+                migrate::Import::new(Box::new(DryRun), &self.selection, &unlimited),
+            )?;
+        }
+        read_rdb(path, "reading", self.open()?)
+    }
+
+    fn aof(&self, path: &Path, skips_unknown_commands: bool, scratch: &Path) -> io::Result<Report> {
+        let files = aof::files(path).map_err(about(path.display()))?;
+        let bar = bar("replaying", files.iter().flat_map(fs::metadata).map(|it| it.len()).sum());
+        let store = Local::create(scratch)?;
+        let left_out =
+            aof::replay(&files, skips_unknown_commands, &store, |file| bar.wrap_read(file))?;
+        drop(bar);
+        let mut report = Report { left_out, ..Report::default() };
+        report.add(self.scan([Ok(store.share()), Ok(store)].into_iter(), None)?);
+        Ok(report)
+    }
+
+    fn scan<S: Server + Send>(
+        &self,
+        sources: impl Iterator<Item = io::Result<S>>,
+        resume: Option<&Path>,
+    ) -> io::Result<Report> {
+        let workers = sources.map(|source| Worker::new(source?, self.open()?));
+        let (mut workers, counter) = (workers.collect::<io::Result<Vec<_>>>()?, counter());
+        let from = resume.map(|path| load(path).map_err(about(path.display()))).transpose()?;
+        let report = scan::copy(&mut workers, &self.selection, from.flatten(), |place, report| {
+            counter.set_position(report.keys);
+            resume.into_iter().try_for_each(|path| save(path, place).map_err(about(path.display())))
+        })?;
+        // There is none if one round was all.
+        resume.into_iter().for_each(|path| drop(fs::remove_file(path)));
+        Ok(report)
+    }
+}
+
+fn read_rdb(
+    path: &Path,
+    doing: &'static str,
+    mut import: migrate::Import<'_>,
+) -> io::Result<Report> {
+    let file = File::open(path)?;
+    let input =
+        BufReader::with_capacity(1 << 20, bar(doing, file.metadata()?.len()).wrap_read(file));
+    rdb::read_file(input, STRING_BYTES_MAX, &mut |record| import.put(record))?;
+    import.flush()
+}
+
+fn load(path: &Path) -> io::Result<Option<Place>> {
+    match fs::read(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        read => Ok(Some(serde_json::from_slice(&read?)?)),
+    }
+}
+
+fn save(path: &Path, place: &Place) -> io::Result<()> {
+    raft::replace_file(&std::path::absolute(path)?, &serde_json::to_vec(place)?)
+}
+
+/// A directory that only this user may look into, and that is removed when it is dropped.
+struct Scratch(PathBuf);
+
+impl Scratch {
+    fn new(below: &Path) -> io::Result<Self> {
+        let dir = below.join(format!("talus-import-{:08x}", rand::random::<u32>()));
+        DirBuilder::new().mode(0o700).create(&dir).map_err(about(below.display()))?;
+        Ok(Self(dir))
+    }
+}
+
+impl Drop for Scratch {
+    fn drop(&mut self) {
+        // Nothing more can be done about what stays.
+        let _ = fs::remove_dir_all(&self.0);
+    }
+}
+
+fn text(report: &Report, is_dry_run: bool) -> String {
+    let Report { keys, libraries, expired, conflicts, left_out } = report;
+    let verb = if is_dry_run { "would be imported" } else { "were read" };
+    let counts =
+        format!("{keys} keys and {libraries} libraries {verb}; {expired} keys had expired\n");
+    counts + &conflicts.lines("there already, and kept as they were") + &left_out.lines("left out")
+}
+
+pub fn endpoint(url: &str) -> Result<Endpoint, Failure> {
+    Endpoint::parse(url).map_err(Failure::new)
+}
+
+fn size(text: &str) -> Result<u64, String> {
+    let mut size = Bytes(0);
+    size.assign(text).map(|()| size.0)
+}
+
+/// On standard error, if that is a terminal; it is cleared when it is dropped.
+fn shown(bar: ProgressBar, template: &str) -> ProgressBar {
+    let style = ProgressStyle::with_template(template).expect("a valid template");
+    bar.with_style(style).with_finish(ProgressFinish::AndClear)
+}
+
+fn bar(doing: &'static str, bytes: u64) -> ProgressBar {
+    let template = "{msg} {wide_bar} {bytes}/{total_bytes}, {eta} left";
+    shown(ProgressBar::new(bytes), template).with_message(doing)
+}
+
+pub fn counter() -> ProgressBar {
+    shown(ProgressBar::no_length(), "{human_pos} keys, {per_sec}")
+}

@@ -1,0 +1,149 @@
+//! `talus migrate …`: move from a Redis or a Valkey that goes on serving, and compare two servers.
+
+use std::process::ExitCode;
+
+use clap::{Args, Subcommand};
+use serde_json::{Value, json};
+use ureq::http::Method;
+
+use super::cluster::Remote;
+use super::failure::Failure;
+use super::import::{counter, endpoint};
+use super::say;
+use crate::admin::Done;
+use crate::migrate::{Connection, Cutover, Phase, Source, Status, verify};
+
+const PATH: &str = "/v1/migration";
+
+#[derive(Args)]
+pub struct Migrate {
+    #[command(flatten)]
+    remote: Remote,
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Subcommand)]
+enum Verb {
+    /// Have an empty cluster follow a source as its replica. It refuses writes until the cut-over
+    Start {
+        #[arg(value_name = "URL", help = super::import::SOURCE_HELP)]
+        source: String,
+        /// Count commands that do not exist here and leave them out, instead of stopping at the first
+        #[arg(long)]
+        skip_unknown_commands: bool,
+    },
+    /// Show how far it is; exits with 1 if it does not go on
+    Status {
+        /// As JSON
+        #[arg(long)]
+        json: bool,
+        /// First wait until the copy is whole, or there is a problem
+        #[arg(long)]
+        wait: bool,
+    },
+    /// Have the source refuse writes, wait for its last one, and take writes here
+    Cutover {
+        /// Leave the source as it is: nobody writes to it any more
+        #[arg(long)]
+        source_stopped: bool,
+        /// Go on without the source; what has not arrived is lost
+        #[arg(long, conflicts_with = "source_stopped")]
+        source_gone: bool,
+    },
+    /// Follow no longer, and delete all that has come
+    Abort,
+    /// Compare the keys of a server with those of the cluster, or of another server; exits with 1 if they differ
+    Verify {
+        #[arg(value_name = "URL", help = super::import::SOURCE_HELP)]
+        source: String,
+        /// The other server, in the same form; the cluster at --url if left out
+        #[arg(value_name = "URL")]
+        target: Option<String>,
+        /// Only so many keys of each database of each side
+        #[arg(long, value_name = "COUNT")]
+        sample: Option<usize>,
+    },
+}
+
+impl Migrate {
+    pub fn run(self) -> Result<ExitCode, Failure> {
+        match &self.verb {
+            Verb::Start { source, skip_unknown_commands } => {
+                let source = Source {
+                    server: endpoint(source)?,
+                    skips_unknown_commands: *skip_unknown_commands,
+                };
+                self.act(Method::POST, PATH, Some(json!(source)))
+            }
+            Verb::Status { json, wait } => self.status(*json, *wait),
+            Verb::Cutover { source_stopped, source_gone } => {
+                let how = match (source_stopped, source_gone) {
+                    (true, _) => Cutover::Stopped,
+                    (_, true) => Cutover::Gone,
+                    _ => Cutover::Stop,
+                };
+                self.act(Method::POST, &format!("{PATH}/cutover"), Some(json!(how)))
+            }
+            Verb::Abort => self.act(Method::DELETE, PATH, None),
+            Verb::Verify { source, target, sample } => {
+                self.verify(source, target.as_deref(), *sample)
+            }
+        }
+    }
+
+    fn act(&self, method: Method, path: &str, body: Option<Value>) -> Result<ExitCode, Failure> {
+        let done: Done = self.remote.client()?.ask(method, path, body)?;
+        say(done.message + "\n");
+        Ok(ExitCode::SUCCESS)
+    }
+
+    fn status(&self, as_json: bool, waits: bool) -> Result<ExitCode, Failure> {
+        let client = self.remote.client()?;
+        let mut status: Status = client.ask(Method::GET, PATH, None)?;
+        while waits && status.phase == Phase::Copying && status.problem.is_none() {
+            std::thread::sleep(std::time::Duration::from_millis(200));
+            status = client.ask(Method::GET, PATH, None)?;
+        }
+        say(if as_json { format!("{:#}\n", json!(status)) } else { text(&status) });
+        Ok(u8::from(status.problem.is_some()).into())
+    }
+
+    fn verify(
+        &self,
+        source: &str,
+        target: Option<&str>,
+        sample: Option<usize>,
+    ) -> Result<ExitCode, Failure> {
+        let target = target.map_or_else(|| self.remote.endpoint(), endpoint)?;
+        let (source, target) = (Connection::open(&endpoint(source)?)?, Connection::open(&target)?);
+        let counter = counter();
+        let found = verify::compare(source, target, sample, move |keys| counter.set_position(keys));
+        let verify::Comparison { keys, differences } = found?;
+        let verdict = if differences.count == 0 { ", and no difference was found" } else { "" };
+        say(format!("{keys} keys were compared{verdict}\n{}", differences.lines("differences")));
+        Ok(u8::from(differences.count > 0).into())
+    }
+}
+
+fn text(status: &Status) -> String {
+    let Some(source) = &status.source else { return "no migration runs\n".into() };
+    let known = |number: Option<u64>| number.map_or("?".into(), |number| number.to_string());
+    let (offset, lag, left) =
+        (known(status.offset), known(status.lag_bytes), known(status.seconds_left));
+    let (copied, all) = (status.keys_copied, known(status.keys_at_source));
+    let mut lines = match status.phase {
+        Phase::Copying => format!("copying {source}: {copied} of {all} keys, {left} s left\n"),
+        Phase::Following => {
+            format!("following {source} at offset {offset}: lag {lag} bytes, {left} s left\n")
+        }
+        Phase::Stopped | Phase::None => format!("stopped following {source} at offset {offset}\n"),
+    };
+    if status.copies > 1 {
+        let advice = "raise repl-backlog-size and client-output-buffer-limit at the source";
+        lines +=
+            &format!("the copy was begun {} times; if that goes on, {advice}\n", status.copies);
+    }
+    lines.extend(status.problem.iter().map(|problem| format!("problem: {problem}\n")));
+    lines + &status.left_out.lines("left out")
+}

@@ -1,0 +1,143 @@
+//! A store that no node has open, written without a log: one from which a cluster is founded, or one in which an AOF is
+//! replayed. Its log time stands at 0, so nothing expires in it.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use resp::{Protocol, Reply, ReplyDecoder, Request};
+use storage::{Options, Shared, Store, Txn};
+
+use super::requests::{self, BATCH_WEIGHT, InPlace};
+use super::server::Server;
+use super::{Tally, Target, invalid};
+use crate::clock::wall_clock_ms;
+use crate::commands::rdb::Record;
+use crate::commands::{self, DATABASES, Error, feature_level};
+
+/// The log index that all in it has as its version.
+const INDEX: u64 = 1;
+/// For its caches and what waits to be written.
+const MEMORY_BYTES: usize = 512 << 20;
+/// What one request may cost: a few seconds, or gigabytes.
+const STEPS_MAX: u64 = 4_000_000_000;
+
+/// One who writes to it or reads from it.
+pub struct Local {
+    store: Arc<Store>,
+    in_place: InPlace,
+    batch: Vec<(u32, Request)>,
+    weight: usize,
+    /// The one from which it reads.
+    db: u32,
+}
+
+impl Local {
+    /// Makes an empty one in a directory.
+    pub fn create(dir: &Path) -> io::Result<Self> {
+        let store = Store::open(dir, &Options::default(), &Shared::new(MEMORY_BYTES));
+        let mut local = Self::of(store.map_err(io::Error::other)?);
+        local.apply().map(|()| local)
+    }
+
+    fn of(store: Arc<Store>) -> Self {
+        Self { store, in_place: InPlace::default(), batch: Vec::new(), weight: 0, db: 0 }
+    }
+
+    /// Another one for the same store.
+    pub fn share(&self) -> Self {
+        Self::of(Arc::clone(&self.store))
+    }
+
+    /// Brings all that was flushed to the disk.
+    pub fn close(self) -> io::Result<()> {
+        self.store.close().map_err(io::Error::other)
+    }
+
+    /// Applies a request, now or with those that follow.
+    pub(super) fn write(&mut self, db: u32, request: Request) -> io::Result<()> {
+        self.weight += requests::weight(&request);
+        self.batch.push((db, request));
+        if self.weight < BATCH_WEIGHT { Ok(()) } else { self.apply() }
+    }
+
+    fn apply(&mut self) -> io::Result<()> {
+        self.weight = 0;
+        let (now, mut batch) = (wall_clock_ms(), self.batch.drain(..));
+        loop {
+            let (mut txn, mut spent) = (self.store.begin(), 0);
+            txn.hold_time(true);
+            txn.set_level(feature_level());
+            txn.set_entry(INDEX, now, rand::random());
+            // What a transaction writes is held until its end, and a short request may write much.
+            while spent < MEMORY_BYTES as u64 / 8
+                && let Some((db, request)) = batch.next()
+            {
+                spent += run(&mut txn, db, &request)?;
+            }
+            self.store.commit(txn, raft::detached_record(INDEX)).map_err(io::Error::other)?;
+            if batch.len() == 0 {
+                return Ok(());
+            }
+        }
+    }
+
+    fn answer(&mut self, request: &[Bytes]) -> io::Result<Reply> {
+        let mut view = self.store.view(self.db, wall_clock_ms());
+        let reply = match commands::read_in_transaction(&mut view, request, 0) {
+            Ok(reply) => reply,
+            Err(Error::Reply(error)) => return Ok(error.into()),
+            Err(error) => return Err(failure(request, error)),
+        };
+        self.db = view.db();
+        // As a client would hear it.
+        let mut encoded = BytesMut::new();
+        resp::encode(&reply, Protocol::Resp2, &mut encoded);
+        let heard = ReplyDecoder::default().decode(&mut encoded).map_err(io::Error::other)?;
+        Ok(heard.expect("all of it is there"))
+    }
+}
+
+/// Returns the steps that it took.
+fn run(txn: &mut Txn<'_>, db: u32, request: &[Bytes]) -> io::Result<u64> {
+    txn.select(db);
+    txn.steps().grant(STEPS_MAX);
+    match commands::run(txn, request) {
+        Ok(Reply::Error(error)) => Err(failure(request, error.into())),
+        Ok(_) => Ok(STEPS_MAX - txn.steps().budget()),
+        Err(error) => Err(failure(request, error)),
+    }
+}
+
+fn failure(request: &[Bytes], error: Error) -> io::Error {
+    let request = super::commands::shown(request);
+    match error {
+        Error::Reply(error) => invalid(format!("{request} fails: {error}")),
+        Error::TooMuch => invalid(format!("{request} is too much work")),
+        Error::Fault(fault) => io::Error::other(fault),
+    }
+}
+
+impl Target for Local {
+    fn put(&mut self, record: Record) -> io::Result<()> {
+        let mut requests = self.in_place.requests(&record).into_iter();
+        requests.try_for_each(|(db, request)| self.write(db, request))
+    }
+
+    fn flush(&mut self) -> io::Result<Tally> {
+        self.apply().map(|()| Tally::default())
+    }
+}
+
+impl Server for Local {
+    fn ask_all(&mut self, requests: &[Request]) -> io::Result<Vec<Reply>> {
+        requests.iter().map(|request| self.answer(request)).collect()
+    }
+
+    fn databases(&mut self) -> io::Result<Vec<u32>> {
+        // Else every SCAN would sort what is not in RocksDB yet.
+        self.store.drain().map_err(io::Error::other)?;
+        Ok((0..DATABASES).filter(|db| self.store.view(*db, 0).key_count() > 0).collect())
+    }
+}

@@ -1,0 +1,385 @@
+//! Reads values from a server type by type and page by page, with commands that every relative of Redis knows.
+//!
+//! So no value is ever held or asked for as a whole, and DUMP is needed for the types of modules alone. A value that
+//! changes meanwhile may be read as it never was.
+
+use std::io;
+
+use bytes::Bytes;
+use resp::{Reply, Request, number};
+use storage::{StreamFacts, StreamId};
+
+use super::server::{self, Server, array, bytes, field, page, strange, strings, unsigned};
+use crate::clock::wall_clock_ms;
+use crate::commands::rdb::{Key, PART_WEIGHT, Part, Record};
+
+/// So many keys are asked for at once, and so many elements of each.
+const KEYS_AT_ONCE: usize = 64;
+const PAGE: u64 = 512;
+
+/// Takes records.
+pub type Each<'e> = &'e mut dyn FnMut(Record) -> io::Result<()>;
+
+/// A server, and what it can be asked.
+pub struct Values<S> {
+    pub server: S,
+    db: u32,
+    /// PEXPIRETIME. Without it, deadlines are off by the time that a reply takes and by the clocks.
+    pub tells_deadlines: bool,
+    tells_field_deadlines: bool,
+    /// PTYPE, of those versions of Pika in which a key may have a value of each type.
+    tells_types: bool,
+    /// Whether a stream of one page is taken by DUMP, which alone keeps all that there is to know of it.
+    dumps_streams: bool,
+}
+
+/// A value that is being read.
+struct Cursor {
+    key: Key,
+    kind: Bytes,
+    /// Where the next page begins; none after the last.
+    next: Option<Bytes>,
+}
+
+/// A page, or why there is none.
+type Page = Result<Part, String>;
+
+impl<S: Server> Values<S> {
+    /// For one who compares values.
+    pub fn new(mut server: S) -> io::Result<Self> {
+        let mut knows = |request| server.try_ask(request).map(|reply| !reply.is_error());
+        let tells_deadlines = knows(request!["PEXPIRETIME", "talus-probe"])?;
+        let tells_field_deadlines =
+            knows(request!["HPEXPIRETIME", "talus-probe", "FIELDS", "1", "a"])?;
+        let tells_types = !tells_deadlines && knows(request!["PTYPE", "talus-probe"])?;
+        Ok(Self {
+            server,
+            db: 0,
+            tells_deadlines,
+            tells_field_deadlines,
+            tells_types,
+            dumps_streams: false,
+        })
+    }
+
+    /// For one who copies them.
+    pub fn to_copy(server: S) -> io::Result<Self> {
+        Ok(Self { dumps_streams: true, ..Self::new(server)? })
+    }
+
+    pub fn select(&mut self, db: u32) -> io::Result<()> {
+        if db != self.db {
+            self.server.ask(request!["SELECT", db])?;
+            self.db = db;
+        }
+        Ok(())
+    }
+
+    /// About so many keys from a cursor on, and the next cursor unless they are the last.
+    pub fn scan(
+        &mut self,
+        db: u32,
+        cursor: &Bytes,
+        count: usize,
+    ) -> io::Result<(Vec<Bytes>, Option<Bytes>)> {
+        self.select(db)?;
+        let reply = self.server.ask(request!["SCAN", cursor, "COUNT", count])?;
+        let (next, keys) = page(&reply).ok_or_else(|| strange("SCAN"))?;
+        Ok((keys, Some(next).filter(|next| next != "0")))
+    }
+
+    /// The sources of its libraries of functions; none if it knows no such thing.
+    pub fn libraries(&mut self) -> io::Result<Vec<Bytes>> {
+        let reply = self.server.try_ask(request!["FUNCTION", "LIST", "WITHCODE"])?;
+        let all = array(&reply).unwrap_or_default().iter();
+        Ok(all.filter_map(|library| bytes(field(library, "library_code")?)).collect())
+    }
+
+    /// Gives the records of those keys that are there.
+    pub fn read(&mut self, db: u32, names: &[Bytes], each: Each<'_>) -> io::Result<()> {
+        self.select(db)?;
+        for names in names.chunks(KEYS_AT_ONCE) {
+            let mut cursors = self.open(names, each)?;
+            let pages = self.pages(&mut cursors)?;
+            // After the pages, so that a string which has gone is not taken for an empty one.
+            let are_there = self.deadlines(&mut cursors)?;
+            for ((cursor, first), _) in
+                cursors.into_iter().zip(pages).zip(are_there).filter(|it| it.1)
+            {
+                self.finish(cursor, first, each)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn ask_each<T>(
+        &mut self,
+        all: &[T],
+        request: impl Fn(&T) -> Request,
+    ) -> io::Result<Vec<Reply>> {
+        self.server.ask_all(&Vec::from_iter(all.iter().map(request)))
+    }
+
+    fn open(&mut self, names: &[Bytes], each: Each<'_>) -> io::Result<Vec<Cursor>> {
+        let kinds = self.ask_each(names, |name| request!["TYPE", name])?;
+        let mut cursors = Vec::new();
+        for (name, kind) in names.iter().zip(kinds) {
+            let key = Key { db: self.db, name: name.clone(), deadline: None };
+            match bytes(&kind) {
+                Some(kind) if kind == "none" => {}
+                Some(kind) => cursors.push(Cursor { key, kind, next: Some("0".into()) }),
+                None => each(Record::LeftOut(key, refusal(&kind)))?,
+            }
+        }
+        if self.tells_types {
+            self.other_types(&cursors, each)?;
+        }
+        Ok(cursors)
+    }
+
+    fn other_types(&mut self, cursors: &[Cursor], each: Each<'_>) -> io::Result<()> {
+        let replies = self.ask_each(cursors, |cursor| request!["PTYPE", cursor.key.name])?;
+        for (cursor, reply) in cursors.iter().zip(replies) {
+            for other in strings(&reply).into_iter().flatten().filter(|it| *it != cursor.kind) {
+                let why = format!(
+                    "its {}, beside its {}",
+                    other.escape_ascii(),
+                    cursor.kind.escape_ascii()
+                );
+                each(Record::LeftOut(cursor.key.clone(), why))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns for each whether the key is still there.
+    fn deadlines(&mut self, cursors: &mut [Cursor]) -> io::Result<Vec<bool>> {
+        let (command, base) =
+            if self.tells_deadlines { ("PEXPIRETIME", 0) } else { ("PTTL", wall_clock_ms()) };
+        let replies = self.ask_each(cursors, |cursor| request![command, cursor.key.name])?;
+        let note = |(cursor, reply): (&mut Cursor, Reply)| {
+            let Reply::Integer(time) = reply else { return Err(strange(command)) };
+            cursor.key.deadline = unsigned(&reply).map(|time| time.saturating_add(base));
+            Ok(time != -2)
+        };
+        cursors.iter_mut().zip(replies).map(note).collect()
+    }
+
+    /// The next page of each.
+    fn pages(&mut self, cursors: &mut [Cursor]) -> io::Result<Vec<Page>> {
+        let replies = self.ask_each(cursors, Cursor::request)?;
+        let page = |(cursor, reply): (&mut Cursor, Reply)| {
+            cursor.take(&reply).ok_or_else(|| refusal(&reply))
+        };
+        let mut pages: Vec<_> = cursors.iter_mut().zip(replies).map(page).collect();
+        if self.tells_field_deadlines {
+            // Few at once: neither side reads while it writes.
+            for (cursors, pages) in cursors.chunks(8).zip(pages.chunks_mut(8)) {
+                self.field_deadlines(cursors, pages)?;
+            }
+        }
+        Ok(pages)
+    }
+
+    fn field_deadlines(&mut self, cursors: &[Cursor], pages: &mut [Page]) -> io::Result<()> {
+        let hashes = cursors.iter().zip(pages).filter_map(|(cursor, page)| match page {
+            Ok(Part::Hash(fields)) if !fields.is_empty() => Some((&cursor.key.name, fields)),
+            _ => None,
+        });
+        let hashes: Vec<_> = hashes.collect();
+        let replies = self.ask_each(&hashes, |(name, fields)| {
+            let head = request!["HPEXPIRETIME", *name, "FIELDS", fields.len()];
+            head.into_iter().chain(fields.iter().map(|(field, ..)| field.clone())).collect()
+        })?;
+        for ((_, fields), reply) in hashes.into_iter().zip(replies) {
+            let times = array(&reply).ok_or_else(|| strange("HPEXPIRETIME"))?;
+            let mut times = times.iter();
+            fields.retain_mut(|(.., deadline)| {
+                let time = times.next();
+                *deadline = time.and_then(unsigned);
+                time != Some(&Reply::Integer(-2))
+            });
+        }
+        Ok(())
+    }
+
+    /// Gives the first page of a value, and reads the rest.
+    fn finish(&mut self, mut cursor: Cursor, mut page: Page, each: Each<'_>) -> io::Result<()> {
+        let key = cursor.key.clone();
+        if let (None, Ok(part)) = (&cursor.next, &mut page)
+            && let Some(whole) = self.whole(&key, part)?
+        {
+            return whole.into_records(key).into_iter().try_for_each(each);
+        }
+        loop {
+            match page {
+                Ok(part) => give(&key, part, each)?,
+                Err(why) => return each(Record::LeftOut(key, why)),
+            }
+            if cursor.next.is_none() {
+                break;
+            }
+            page = self.pages(std::slice::from_mut(&mut cursor))?.swap_remove(0);
+        }
+        if cursor.kind == "stream" && self.stream_end(&key, each)?.is_none() {
+            return each(Record::LeftOut(key, "XINFO or XPENDING is refused".into()));
+        }
+        each(Record::End(key))
+    }
+
+    /// The value whose only page this is, unless it takes more to tell.
+    fn whole(&mut self, key: &Key, page: &mut Part) -> io::Result<Option<Part>> {
+        match page {
+            Part::Entries(_) if self.dumps_streams && page.weight() <= PART_WEIGHT => {
+                let dump = self.server.try_ask(request!["DUMP", key.name])?;
+                Ok(bytes(&dump).filter(|it| it.len() <= 4 * PART_WEIGHT).and_then(sound_dump))
+            }
+            Part::Entries(_) => Ok(None),
+            // It has gone meanwhile.
+            _ if page.weight() == 0 => Ok(None),
+            _ => Ok(Some(std::mem::replace(page, Part::List(Vec::new())))),
+        }
+    }
+
+    /// Gives what follows the entries. None if the server does not tell it.
+    fn stream_end(&mut self, key: &Key, each: Each<'_>) -> io::Result<Option<()>> {
+        let info = self.server.try_ask(request!["XINFO", "STREAM", key.name])?;
+        let groups = self.server.try_ask(request!["XINFO", "GROUPS", key.name])?;
+        let (Some(facts), Some(groups)) = (facts(&info), array(&groups)) else { return Ok(None) };
+        give(key, Part::Facts(facts), each)?;
+        for group in groups {
+            let name = field(group, "name").and_then(bytes);
+            let last_id = field(group, "last-delivered-id").and_then(id);
+            let (Some(name), Some(last_id)) = (name, last_id) else { return Ok(None) };
+            let entries_read = field(group, "entries-read").and_then(unsigned);
+            give(key, Part::Group { name: name.clone(), last_id, entries_read }, each)?;
+            let consumers = self.server.try_ask(request!["XINFO", "CONSUMERS", key.name, name])?;
+            let Some(consumers) = array(&consumers) else { return Ok(None) };
+            for consumer in consumers.iter().filter_map(|it| bytes(field(it, "name")?)) {
+                let Some(()) = self.pending(key, &name, &consumer, each)? else { return Ok(None) };
+            }
+        }
+        Ok(Some(()))
+    }
+
+    fn pending(
+        &mut self,
+        key: &Key,
+        group: &Bytes,
+        name: &Bytes,
+        each: Each<'_>,
+    ) -> io::Result<Option<()>> {
+        let mut next = Some(StreamId::MIN);
+        while let Some(from) = next {
+            let reply = self
+                .server
+                .try_ask(request!["XPENDING", key.name, group, from, "+", PAGE, name])?;
+            let one = |reply: &Reply| {
+                let [entry, _, idle, count] = array(reply)? else { return None };
+                Some((
+                    id(entry)?,
+                    (wall_clock_ms().saturating_sub(unsigned(idle)?), unsigned(count)?),
+                ))
+            };
+            let pending =
+                array(&reply).and_then(|all| all.iter().map(one).collect::<Option<Vec<_>>>());
+            let Some(pending) = pending else { return Ok(None) };
+            next = pending.get(PAGE as usize - 1).and_then(|(last, _)| last.next());
+            give(key, Part::Consumer { group: group.clone(), name: name.clone(), pending }, each)?;
+        }
+        Ok(Some(()))
+    }
+}
+
+impl Cursor {
+    fn index(&self) -> u64 {
+        self.next.as_ref().and_then(|next| number::parse_u64(next)).unwrap_or(0)
+    }
+
+    fn request(&self) -> Request {
+        let (name, next) = (&self.key.name, self.next.clone().unwrap_or_default());
+        match &self.kind[..] {
+            b"string" => request!["GETRANGE", name, next, self.index() + PART_WEIGHT as u64 - 1],
+            b"list" => request!["LRANGE", name, next, self.index() + PAGE - 1],
+            b"set" => request!["SSCAN", name, next, "COUNT", PAGE],
+            b"zset" => request!["ZSCAN", name, next, "COUNT", PAGE],
+            b"hash" => request!["HSCAN", name, next, "COUNT", PAGE],
+            b"stream" => request!["XRANGE", name, next, "+", "COUNT", PAGE],
+            _ => request!["DUMP", name],
+        }
+    }
+
+    /// The page in the reply to that request; goes on to the next.
+    fn take(&mut self, reply: &Reply) -> Option<Part> {
+        let index = self.index();
+        let after =
+            |count: usize, full: u64| (count as u64 == full).then(|| (index + full).to_string());
+        let (part, next) = match &self.kind[..] {
+            b"string" => {
+                let string = if *reply == Reply::Null { Bytes::new() } else { bytes(reply)? };
+                let next = after(string.len(), PART_WEIGHT as u64);
+                (Part::String(string), next)
+            }
+            b"list" => (Part::List(strings(reply)?), after(array(reply)?.len(), PAGE)),
+            b"set" | b"zset" | b"hash" => return self.take_scanned(reply),
+            b"stream" => {
+                let entries = array(reply)?.iter().map(entry).collect::<Option<Vec<_>>>()?;
+                let next = entries.get(PAGE as usize - 1).and_then(|(last, _)| last.next());
+                (Part::Entries(entries), next.map(|id| id.to_string()))
+            }
+            _ => (sound_dump(bytes(reply)?)?, None),
+        };
+        self.next = next.map(Bytes::from);
+        Some(part)
+    }
+
+    fn take_scanned(&mut self, reply: &Reply) -> Option<Part> {
+        let (next, words) = server::page(reply)?;
+        self.next = Some(next).filter(|next| next != "0");
+        let pairs = words.as_chunks().0.iter().cloned();
+        Some(match &self.kind[..] {
+            b"hash" => Part::Hash(pairs.map(|[field, value]| (field, value, None)).collect()),
+            b"zset" => {
+                let members =
+                    pairs.map(|[member, score]| Some((member, number::parse_f64(&score)?)));
+                Part::SortedSet(members.collect::<Option<_>>()?)
+            }
+            _ => Part::Set(words),
+        })
+    }
+}
+
+fn give(key: &Key, part: Part, each: Each<'_>) -> io::Result<()> {
+    part.split().into_iter().try_for_each(|part| each(Record::Part(key.clone(), part)))
+}
+
+fn sound_dump(payload: Bytes) -> Option<Part> {
+    Part::decode(&payload).map(|_| Part::Dump(payload))
+}
+
+fn refusal(reply: &Reply) -> String {
+    match reply {
+        Reply::Error(error) => error.to_string(),
+        _ => "its type is not known here".into(),
+    }
+}
+
+fn id(reply: &Reply) -> Option<StreamId> {
+    let text = bytes(reply)?;
+    let (ms, seq) = str::from_utf8(&text).ok()?.split_once('-')?;
+    Some(StreamId { ms: ms.parse().ok()?, seq: seq.parse().ok()? })
+}
+
+fn entry(reply: &Reply) -> Option<(StreamId, Vec<Bytes>)> {
+    let [name, fields] = array(reply)? else { return None };
+    Some((id(name)?, strings(fields)?))
+}
+
+/// Before version 7, Redis knew only the last id.
+fn facts(info: &Reply) -> Option<StreamFacts> {
+    Some(StreamFacts {
+        last_id: id(field(info, "last-generated-id")?)?,
+        max_deleted_id: field(info, "max-deleted-entry-id").and_then(id).unwrap_or_default(),
+        added: unsigned(field(info, "entries-added").or_else(|| field(info, "length"))?)?,
+    })
+}
