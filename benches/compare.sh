@@ -586,6 +586,8 @@ row_memory-limit-3() {
 
 # shellcheck source=benches/features.sh
 source "$(dirname "$0")/features.sh"
+# shellcheck source=benches/import.sh
+source "$(dirname "$0")/import.sh"
 # shellcheck source=benches/replicas.sh
 source "$(dirname "$0")/replicas.sh"
 
