@@ -126,7 +126,7 @@ impl<S: StateMachine> Batch<S> {
     }
 }
 
-fn committed(entry: Entry) -> Committed {
+pub(crate) fn committed(entry: Entry) -> Committed {
     let command = match entry.payload {
         Payload::Normal(command) => Some(command.bytes),
         Payload::Blank | Payload::Membership(_) => None,

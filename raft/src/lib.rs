@@ -27,6 +27,7 @@ mod contact;
 pub mod convert;
 mod error;
 mod greeting;
+mod history;
 mod keeper;
 pub mod log;
 mod machine;
