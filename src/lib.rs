@@ -7,6 +7,7 @@
 //! ARCHITECTURE.md tells the reasons and the invariants.
 
 pub mod admin;
+pub mod backup;
 pub mod cli;
 pub mod clients;
 pub mod clock;

@@ -90,6 +90,7 @@ const ROOMS: [&str; 20] = [
     "session",
     "router",
     "threads",
+    "backup",
     "keyspace",
     "migrate",
     "clients",

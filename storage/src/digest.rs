@@ -43,6 +43,11 @@ pub struct Digester {
 }
 
 impl Digester {
+    /// Whether [`wait`](Self::wait) would return at once.
+    pub fn is_finished(&self) -> bool {
+        self.thread.as_ref().is_none_or(JoinHandle::is_finished)
+    }
+
     /// Waits for the digest.
     pub fn wait(mut self) -> Result<Digest> {
         let thread = self.thread.take().expect("taken here only");

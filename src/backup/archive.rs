@@ -1,0 +1,136 @@
+//! The archive of the log: segments of committed entries, which may overlap.
+
+use bytes::Bytes;
+use prost::Message;
+use raft::Committed;
+use serde::{Deserialize, Serialize};
+
+use super::{Repository, Result};
+
+/// A segment is ended when it has so much.
+pub const SEGMENT_BYTES: usize = 4 << 20;
+
+pub(super) const LOG: &str = "log";
+const ARCHIVED: &str = "archived";
+
+/// The newest part of the log that is archived without a gap. Restores do not rely on it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Span {
+    /// It goes on from a backup of this log index, or of a later one.
+    pub after: u64,
+    /// Its last entry.
+    pub last: u64,
+}
+
+/// Which entries an object holds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Segment {
+    pub first: u64,
+    pub last: u64,
+}
+
+#[derive(Message)]
+struct Entries {
+    #[prost(message, repeated, tag = "1")]
+    entries: Vec<Entry>,
+}
+
+#[derive(Message)]
+struct Entry {
+    /// A `talus.log.v1.Entry`; none where consensus wrote the entry for itself.
+    #[prost(bytes = "bytes", optional, tag = "1")]
+    command: Option<Bytes>,
+    #[prost(uint64, tag = "2")]
+    term: u64,
+}
+
+impl Repository {
+    /// How far the archive reaches. There is none before the first backup.
+    ///
+    /// # Errors
+    /// When the location cannot be read.
+    pub async fn archived(&self) -> Result<Option<Span>> {
+        self.location.find_json(&self.path(ARCHIVED)).await
+    }
+
+    /// Has the archive go on after a log index, whatever it has so far.
+    ///
+    /// # Errors
+    /// When the location cannot be written to.
+    pub async fn restart_archive(&self, after: u64) -> Result<Span> {
+        self.note(Span { after, last: after }).await
+    }
+
+    /// Archives the entries that follow a span, and returns it with them.
+    ///
+    /// # Errors
+    /// When the location cannot be written to.
+    pub async fn archive(&self, span: Span, entries: Vec<Committed>) -> Result<Span> {
+        let follows = entries.iter().zip(span.last + 1..).all(|(entry, at)| entry.index == at);
+        assert!(follows && !entries.is_empty(), "the log is archived without gaps");
+        let segment = Segment { first: span.last + 1, last: span.last + entries.len() as u64 };
+        let entries = entries.into_iter().map(|it| Entry { command: it.command, term: it.term });
+        let content = Entries { entries: entries.collect() }.encode_to_vec();
+        self.location.put(&self.name(LOG, segment.name()), content).await?;
+        self.note(Span { last: segment.last, ..span }).await
+    }
+
+    /// Begins the archive after a log index, unless there is one whose end can be read.
+    pub(super) async fn begin_archive(&self, after: u64) -> Result<()> {
+        match self.archived().await {
+            Ok(None) | Err(super::Error::Damaged { .. }) => {
+                self.restart_archive(after).await.map(drop)
+            }
+            found => found.map(drop),
+        }
+    }
+
+    async fn note(&self, span: Span) -> Result<Span> {
+        self.location.put_json(&self.path(ARCHIVED), &span).await.map(|()| span)
+    }
+
+    /// All segments, by their first entries.
+    pub(super) async fn segments(&self) -> Result<Vec<Segment>> {
+        let mut segments: Vec<_> =
+            self.list(LOG).await?.iter().filter_map(|name| Segment::named(name)).collect();
+        segments.sort();
+        Ok(segments)
+    }
+
+    pub(super) async fn entries(&self, segment: Segment) -> Result<Vec<Committed>> {
+        let name = self.name(LOG, segment.name());
+        let decoded = Entries::decode(self.location.get(&name).await?).ok().map(|it| it.entries);
+        let entries = decoded.filter(|it| it.len() as u64 == segment.last - segment.first + 1);
+        let entries = entries.ok_or_else(|| self.location.damaged(&name, "holds other entries"))?;
+        let committed = |(Entry { command, term }, index)| Committed { index, term, command };
+        Ok(entries.into_iter().zip(segment.first..).map(committed).collect())
+    }
+}
+
+impl Segment {
+    pub fn name(&self) -> String {
+        format!("{:020}-{:020}", self.first, self.last)
+    }
+
+    fn named(name: &str) -> Option<Self> {
+        let (first, last) = name.split_once('-')?;
+        let segment = Self { first: first.parse().ok()?, last: last.parse().ok()? };
+        (segment.first <= segment.last && segment.last < u64::MAX).then_some(segment)
+    }
+}
+
+/// Those of the segments that go on after a log index, as far as they do without a gap.
+pub(super) fn chain(segments: &[Segment], after: u64) -> Vec<Segment> {
+    let mut reached = after;
+    let goes_on = |segment: &Segment| {
+        let goes_on = segment.last > reached && segment.first <= reached + 1;
+        reached = if goes_on { segment.last } else { reached };
+        goes_on
+    };
+    segments.iter().copied().filter(goes_on).collect()
+}
+
+/// The last log index that they reach so.
+pub(super) fn reach(segments: &[Segment], after: u64) -> u64 {
+    chain(segments, after).last().map_or(after, |segment| segment.last)
+}

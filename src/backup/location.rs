@@ -1,0 +1,182 @@
+//! Where backups lie: a directory or a bucket, as sealed objects by name.
+//!
+//! Credentials of object stores come from the environment, as for their own tools, and are in no message.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt, stream};
+use object_store::aws::AmazonS3Builder;
+use object_store::azure::MicrosoftAzureBuilder;
+use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::local::LocalFileSystem;
+use object_store::path::Path as Name;
+use object_store::prefix::PrefixStore;
+use object_store::{ObjectStore, ObjectStoreExt, RetryConfig};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::seal::{self, Flaw, Key};
+use super::{Error, Result, blocking};
+
+/// No object that we write is larger: a segment of the log that ends with the largest entry there may be.
+const OBJECT_BYTES_MAX: u64 = raft::COMMAND_BYTES_MAX as u64 + (64 << 20);
+
+/// A place for backups, and the key for it. A cheap handle.
+#[derive(Clone)]
+pub struct Location {
+    text: Arc<str>,
+    store: Arc<dyn ObjectStore>,
+    key: Option<Arc<Key>>,
+}
+
+impl Location {
+    /// A directory, or `s3://`, `gs://` or `az://` with a bucket and maybe a path. Nothing there is touched yet.
+    ///
+    /// # Errors
+    /// When it is none of these, or the key cannot be read.
+    pub fn new(text: &str, key_file: Option<&Path>) -> Result<Self> {
+        let failed = |why| Error::Location { place: text.into(), why };
+        let store = match text.split_once("://") {
+            Some((scheme, rest)) => bucket(scheme, rest).map_err(|why| failed(one_line(&why)))?,
+            None => directory(text).map_err(|why| failed(why.to_string()))?,
+        };
+        let key = key_file.map(Key::read).transpose()?.map(Arc::new);
+        Ok(Self { text: text.trim_end_matches('/').into(), store, key })
+    }
+
+    /// An object, for people.
+    pub(super) fn place(&self, name: &str) -> String {
+        format!("{}/{name}", self.text)
+    }
+
+    /// Writes an object, durably, in the place of any other of this name.
+    pub(super) async fn put(&self, name: &str, content: Vec<u8>) -> Result<()> {
+        let (key, own) = (self.key.clone(), name.to_owned());
+        let object = blocking(move || seal::seal(key.as_deref(), &own, &content)).await;
+        let put = self.store.put(&name.into(), object.into()).await;
+        put.map(drop).map_err(|error| self.failed(name, &error))
+    }
+
+    /// The content of an object, if it is there.
+    pub(super) async fn find(&self, name: &str) -> Result<Option<Bytes>> {
+        let found = match self.store.get(&name.into()).await {
+            Err(object_store::Error::NotFound { .. }) => return Ok(None),
+            found => found.map_err(|error| self.failed(name, &error))?,
+        };
+        if found.meta.size > OBJECT_BYTES_MAX {
+            return Err(self.damaged(name, "far too large"));
+        }
+        let object = found.bytes().await.map_err(|error| self.failed(name, &error))?;
+        let (key, own) = (self.key.clone(), name.to_owned());
+        match blocking(move || seal::open(key.as_deref(), &own, &object)).await {
+            Ok(content) => Ok(Some(content)),
+            Err(flaw @ Flaw::Damaged) => Err(self.damaged(name, flaw)),
+            Err(flaw) => Err(Error::Location { place: self.place(name), why: flaw.to_string() }),
+        }
+    }
+
+    /// The content of an object that has to be there.
+    pub(super) async fn get(&self, name: &str) -> Result<Bytes> {
+        self.find(name).await?.ok_or_else(|| self.damaged(name, "missing"))
+    }
+
+    pub(super) async fn put_json(&self, name: &str, value: &(impl Serialize + Sync)) -> Result<()> {
+        self.put(name, serde_json::to_vec(value).expect("plain structs")).await
+    }
+
+    pub(super) async fn find_json<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>> {
+        let parsed = self.find(name).await?.map(|text| serde_json::from_slice(&text));
+        parsed.transpose().map_err(|why| self.damaged(name, why))
+    }
+
+    /// The names of the objects in a folder, without that.
+    pub(super) async fn list(&self, folder: &str) -> Result<Vec<String>> {
+        let objects = self.store.list(Some(&folder.into()));
+        let names = objects.map_ok(|object| last_part(&object.location)).try_collect();
+        names.await.map_err(|error| self.failed(folder, &error))
+    }
+
+    /// The folders at the top.
+    pub(super) async fn folders(&self) -> Result<Vec<String>> {
+        let listed = self.store.list_with_delimiter(None).await;
+        let folders = listed.map_err(|error| self.failed("", &error))?.common_prefixes;
+        Ok(folders.iter().map(last_part).collect())
+    }
+
+    /// Removes objects of a folder, as far as they are there.
+    pub(super) async fn delete(&self, folder: &str, names: Vec<String>) -> Result<()> {
+        let names = Vec::from_iter(names.iter().map(|name| Name::from(format!("{folder}/{name}"))));
+        let mut deleted = self.store.delete_stream(stream::iter(names).map(Ok).boxed());
+        while let Some(outcome) = deleted.next().await {
+            match outcome {
+                Ok(_) | Err(object_store::Error::NotFound { .. }) => {}
+                Err(error) => return Err(self.failed(folder, &error)),
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn damaged(&self, name: &str, why: impl ToString) -> Error {
+        Error::Damaged { place: self.place(name), why: why.to_string() }
+    }
+
+    fn failed(&self, name: &str, error: &object_store::Error) -> Error {
+        // The last cause says what happened; those before it repeat where.
+        let causes = std::iter::successors(Some(error as &dyn std::error::Error), |it| it.source());
+        Error::Location { place: self.place(name), why: one_line(causes.last().unwrap_or(error)) }
+    }
+}
+
+impl std::fmt::Display for Location {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+type Opened = Result<Arc<dyn ObjectStore>, Box<dyn std::error::Error>>;
+
+fn directory(path: &str) -> Opened {
+    let path = std::path::absolute(path)?;
+    // Names of objects have no `..`.
+    let path = Name::from_absolute_path(path.canonicalize().unwrap_or(path))?;
+    Ok(Arc::new(PrefixStore::new(LocalFileSystem::new().with_fsync(true), path)))
+}
+
+fn bucket(scheme: &str, rest: &str) -> Opened {
+    // It fails if that is done already.
+    let _ = Arc::unwrap_or_clone(crate::tls::provider()).install_default();
+    let (bucket, path) = rest.split_once('/').unwrap_or((rest, ""));
+    let retry_timeout = Duration::from_secs(60);
+    let retry = RetryConfig { max_retries: 4, retry_timeout, ..RetryConfig::default() };
+    let store: Box<dyn ObjectStore> = match scheme {
+        "s3" => {
+            let builder = AmazonS3Builder::from_env().with_bucket_name(bucket);
+            Box::new(builder.with_retry(retry).build()?)
+        }
+        "gs" => {
+            let builder = GoogleCloudStorageBuilder::from_env().with_bucket_name(bucket);
+            Box::new(builder.with_retry(retry).build()?)
+        }
+        "az" => {
+            let builder = MicrosoftAzureBuilder::from_env().with_container_name(bucket);
+            Box::new(builder.with_retry(retry).build()?)
+        }
+        _ => return Err("neither a directory, nor s3://, gs:// or az://".into()),
+    };
+    Ok(Arc::new(PrefixStore::new(store, Name::parse(path)?)))
+}
+
+fn last_part(name: &Name) -> String {
+    name.filename().unwrap_or_default().to_owned()
+}
+
+/// Of an answer in XML only the code: the rest may repeat the request, with its credentials.
+fn one_line(error: &(impl ToString + ?Sized)) -> String {
+    let text = error.to_string();
+    let (plain, xml) = text.split_once('<').unwrap_or((&text, ""));
+    let code = xml.split_once("Code>").and_then(|(_, rest)| rest.split('<').next());
+    Vec::from_iter(plain.split_whitespace().chain(code)).join(" ")
+}

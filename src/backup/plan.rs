@@ -1,0 +1,158 @@
+//! From what is to be restored to how: which backup, and which entries of the archive after it.
+//!
+//! All that can be refused is refused here, before a byte of a backup is fetched.
+
+use std::ops::RangeInclusive;
+
+use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt, stream};
+use prost::Message;
+use proto::log::v1::{Entry, Item};
+use raft::Committed;
+
+use super::archive::{Segment, chain, reach};
+use super::{BackupId, Check, Error, REQUESTS_MAX, Repository, Result, time_text};
+use crate::commands;
+
+/// Which state is wanted. By default it is the newest that the location has.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Target {
+    /// The backup to begin with. If nothing else is said, it is the state.
+    pub backup: Option<BackupId>,
+    /// The state after this log entry.
+    pub index: Option<u64>,
+    /// The state at this log time.
+    pub time_ms: Option<u64>,
+    /// The state just before the last FLUSHALL or FLUSHDB up to there.
+    pub before_flush: bool,
+}
+
+/// How a state is restored.
+#[derive(Debug)]
+pub struct Plan {
+    /// The backup to begin with.
+    pub backup: BackupId,
+    /// The last entry that is applied to it.
+    pub index: u64,
+    /// What is applied in the place of that one: the requests in it that came before a flush.
+    pub(super) last: Option<Bytes>,
+    pub(super) segments: Vec<Segment>,
+}
+
+impl Repository {
+    /// How to restore a state.
+    ///
+    /// # Errors
+    /// When it is in no backup and the archive does not lead there, or the location fails.
+    pub async fn plan(&self, target: Target) -> Result<Plan> {
+        let (backups, segments) = (self.usable(target.backup).await?, self.segments().await?);
+        let ends = segments.iter().map(|it| it.last).chain(backups.iter().map(|it| it.index));
+        let index = match target {
+            Target { index: Some(index), .. } => index,
+            Target { time_ms: Some(time), .. } => self.index_at(time, &backups, &segments).await?,
+            Target { backup: Some(backup), before_flush: false, .. } => backup.index,
+            _ => ends.max().unwrap_or(0),
+        };
+        let (index, last) = match target.before_flush {
+            true => self.last_flush(index, &segments).await.map(|(at, rest)| (at, Some(rest)))?,
+            false => (index, None),
+        };
+        let fits = |it: &&BackupId| it.index < index || (it.index == index && last.is_none());
+        let backup = backups.iter().filter(fits).max_by_key(|it| it.index);
+        let backup = *backup.ok_or_else(|| too_early(&format!("log index {index}")))?;
+        let reached = reach(&segments, backup.index);
+        if reached < index {
+            return Err(out_of_reach(&format!("log index {index}"), backup, reached));
+        }
+        let mut segments = chain(&segments, backup.index);
+        segments.retain(|segment| segment.first <= index && backup.index < index);
+        Ok(Plan { backup, index, last, segments })
+    }
+
+    /// The log indexes that can be restored to, in order.
+    ///
+    /// # Errors
+    /// When the location cannot be read.
+    pub async fn restorable(&self) -> Result<Vec<RangeInclusive<u64>>> {
+        let (mut backups, segments) = (self.backups().await?, self.segments().await?);
+        backups.retain(|backup| backup.check != Check::Damaged);
+        backups.sort_by_key(|backup| backup.id.index);
+        let ranges = backups.iter().map(|it| it.id.index..=reach(&segments, it.id.index));
+        let mut ranges = Vec::from_iter(ranges);
+        ranges.dedup_by_key(|range| *range.end());
+        Ok(ranges)
+    }
+
+    /// The backup that is named, or else all that are not known to be damaged.
+    async fn usable(&self, named: Option<BackupId>) -> Result<Vec<BackupId>> {
+        let mut backups = self.backups().await?;
+        backups.retain(|it| named.map_or(it.check != Check::Damaged, |named| it.id == named));
+        if backups.is_empty() {
+            let which = named.map_or_else(|| "that is not damaged".into(), |id| id.to_string());
+            return Err(Error::OutOfReach(format!("{} has no backup {which}", self.location)));
+        }
+        Ok(backups.iter().map(|backup| backup.id).collect())
+    }
+
+    /// The entry before the first one of a later time.
+    async fn index_at(&self, time_ms: u64, backups: &[BackupId], all: &[Segment]) -> Result<u64> {
+        let backup = backups.iter().rfind(|backup| backup.time_ms <= time_ms);
+        let backup = *backup.ok_or_else(|| too_early(&time_text(time_ms)))?;
+        let read = stream::iter(chain(all, backup.index)).map(|segment| self.entries(segment));
+        let mut read = read.buffered(REQUESTS_MAX);
+        while let Some(entries) = read.try_next().await? {
+            let is_later = |entry: &&Committed| decode(entry).now_ms > time_ms;
+            if let Some(later) = entries.iter().find(is_later) {
+                return Ok(later.index - 1);
+            }
+        }
+        // Whether nothing was written until then, or it was not archived, nobody can tell.
+        Err(out_of_reach(&time_text(time_ms), backup, reach(all, backup.index)))
+    }
+
+    /// The last entry up to `index` with a flush, and what it has before its first one.
+    async fn last_flush(&self, index: u64, all: &[Segment]) -> Result<(u64, Bytes)> {
+        let mut segments = Vec::from_iter(all.iter().copied().filter(|it| it.first <= index));
+        segments.sort_by_key(|segment| std::cmp::Reverse(segment.last));
+        let mut read = stream::iter(segments).map(|it| self.entries(it)).buffered(REQUESTS_MAX);
+        while let Some(entries) = read.try_next().await? {
+            let mut entries = entries.iter().rev().filter(|entry| entry.index <= index);
+            if let Some(found) = entries.find_map(|it| Some((it.index, before_flush(decode(it))?)))
+            {
+                return Ok(found);
+            }
+        }
+        let text = format!("the archive has no FLUSHALL or FLUSHDB up to log index {index}");
+        Err(Error::OutOfReach(text))
+    }
+}
+
+/// What cannot be read is empty here; whoever applies it says so.
+fn decode(entry: &Committed) -> Entry {
+    entry.command.clone().and_then(|command| Entry::decode(command).ok()).unwrap_or_default()
+}
+
+/// An entry up to its first flush, if it has one. A transaction is left out as a whole.
+fn before_flush(mut entry: Entry) -> Option<Bytes> {
+    let mut batches = entry.batches.iter().enumerate();
+    let (batch, item) =
+        batches.find_map(|(at, it)| Some((at, it.items.iter().position(flushes)?)))?;
+    entry.batches.truncate(batch + 1);
+    entry.batches[batch].items.truncate(item);
+    Some(entry.encode_to_vec().into())
+}
+
+fn flushes(item: &Item) -> bool {
+    let mut rows = item.requests.iter().filter_map(|it| commands::resolve(&it.args).ok());
+    rows.any(|row| ["flushall", "flushdb"].contains(&row.name))
+}
+
+fn too_early(wanted: &str) -> Error {
+    Error::OutOfReach(format!("no backup is early enough for {wanted}"))
+}
+
+fn out_of_reach(wanted: &str, backup: BackupId, reached: u64) -> Error {
+    Error::OutOfReach(format!(
+        "after backup {backup} the archive reaches log index {reached}, which is before {wanted}"
+    ))
+}

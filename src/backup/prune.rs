@@ -1,0 +1,56 @@
+//! Removing what is no longer kept, while other nodes may be taking backups.
+//!
+//! No chunk is touched that a backup after the newest verified one has written, and a running backup shares only
+//! chunks of the newest one, which is kept. If that is another by its end, it withdraws itself (`create`).
+//! Manifests go first, so that no backup is listed whose chunks are gone.
+
+use std::collections::BTreeSet;
+
+use super::archive::LOG;
+use super::catalog::{BACKUPS, FILES, owner_of};
+use super::{Backup, Check, Repository, Result};
+
+impl Repository {
+    /// Keeps so many verified backups, all that came after the oldest of these, and the log from there on.
+    ///
+    /// # Errors
+    /// When the location fails. The next time the rest is done.
+    pub async fn prune(&self, verified: usize) -> Result<()> {
+        let backups = self.backups().await?;
+        let kept = kept(&backups, verified);
+        let newest = kept.iter().rfind(|backup| backup.check == Check::Verified);
+        let (Some(oldest), Some(newest)) = (kept.first(), newest) else { return Ok(()) };
+        let mut old = self.list(BACKUPS).await?;
+        old.retain(|name| owner_of(name).is_some_and(|id| id < oldest.id));
+        self.delete(BACKUPS, old).await?;
+
+        let used = self.chunks_of(kept).await?;
+        let mut unused = self.list(FILES).await?;
+        unused.retain(|it| !used.contains(it) && owner_of(it).is_some_and(|id| id < newest.id));
+        self.delete(FILES, unused).await?;
+
+        let first = kept.iter().map(|backup| backup.id.index).min();
+        let segments = self.segments().await?.into_iter().filter(|it| Some(it.last) <= first);
+        self.delete(LOG, segments.map(|segment| segment.name()).collect()).await
+    }
+
+    async fn chunks_of(&self, backups: &[Backup]) -> Result<BTreeSet<String>> {
+        let mut chunks = BTreeSet::new();
+        for backup in backups {
+            let files = match self.manifest(backup.id).await {
+                // Nobody can restore it, or share its files.
+                Err(super::Error::Damaged { .. }) => Vec::new(),
+                manifest => manifest?.files,
+            };
+            for file in files {
+                chunks.extend(file.chunks().map(|number| file.chunk_name(number)));
+            }
+        }
+        Ok(chunks)
+    }
+}
+
+fn kept(backups: &[Backup], verified: usize) -> &[Backup] {
+    let places = (0..backups.len()).filter(|at| backups[*at].check == Check::Verified);
+    &backups[places.rev().nth(verified.saturating_sub(1)).unwrap_or(0)..]
+}

@@ -1,0 +1,145 @@
+//! What a node knows about the backups of its cluster, and which one it is working on.
+
+use std::sync::{Arc, OnceLock};
+
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::sync::Notify;
+use utoipa::ToSchema;
+
+use super::{Backup, Check, Error, Location, Meter, Schedule, Span, time_text};
+
+/// An archive that is further behind is worth a warning.
+const LAG_MAX_MS: u64 = 60_000;
+
+/// See the module.
+#[derive(Default)]
+pub struct State {
+    /// Where they lie, if anywhere.
+    pub location: OnceLock<Location>,
+    /// What was seen there last.
+    pub known: Mutex<Known>,
+    /// Has the node look there again soon.
+    pub changed: Notify,
+    /// The job that runs, or ran last.
+    pub job: Mutex<Option<(Job, Arc<Meter>)>>,
+}
+
+/// What was seen at the location. Times are milliseconds since 1970.
+#[derive(Debug, Default, Clone)]
+pub struct Known {
+    /// The schedule.
+    pub schedule: Option<Schedule>,
+    /// The backups of this cluster, once they were listed.
+    pub backups: Option<Vec<Backup>>,
+    /// Why they could not be listed.
+    pub list_error: Option<Error>,
+    /// The archive.
+    pub archived: Option<Span>,
+    /// It needs the log after this index, or will if a first backup is being taken.
+    pub needed_after: u64,
+    /// It has all that this node had applied at this time.
+    pub archived_ms: Option<u64>,
+    /// Why the archive could not be read or written.
+    pub archive_error: Option<Error>,
+}
+
+/// The work of one node on one backup.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Job {
+    /// The node.
+    pub node: u64,
+    /// When it began, in milliseconds since 1970.
+    pub begun_ms: u64,
+    /// How far it is.
+    pub phase: Phase,
+    /// Bytes that were transferred in this phase.
+    pub bytes_done: u64,
+    /// Bytes that are to be.
+    pub bytes_total: u64,
+    /// What came of it, in one sentence.
+    pub outcome: Option<String>,
+}
+
+/// How far a job is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Phase {
+    /// The backup is being written.
+    Writing,
+    /// It is being restored, to compare its digest.
+    Verifying,
+    /// It is verified, and older ones are pruned.
+    Done,
+    /// Something of that has failed.
+    Failed,
+}
+
+impl Job {
+    /// Whether it has yet to end.
+    pub fn is_running(&self) -> bool {
+        matches!(self.phase, Phase::Writing | Phase::Verifying)
+    }
+}
+
+impl State {
+    /// The job that runs, or ran last, as it is now.
+    pub fn job(&self) -> Option<Job> {
+        let (job, meter) = self.job.lock().clone()?;
+        let (bytes_done, bytes_total) = meter.progress();
+        Some(Job { bytes_done, bytes_total, ..job })
+    }
+
+    /// The last log index that is not needed for the archive.
+    pub fn last_unneeded(&self) -> u64 {
+        self.location.get().map_or(u64::MAX, |_| self.known.lock().needed_after)
+    }
+
+    /// What an operator should look after, a sentence each. What all nodes know is said by the one that `leads`.
+    pub fn warnings(&self, node: u64, leads: bool, now_ms: u64) -> Vec<String> {
+        let known = self.known.lock().clone();
+        let error = known.archive_error.as_ref().or(known.list_error.as_ref());
+        let error = error.map(|why| format!("node {node} fails at the location of backups: {why}"));
+        let lags = known.archived_ms.filter(|at| now_ms.saturating_sub(*at) > LAG_MAX_MS);
+        let lags = lags.map(|at| {
+            format!("node {node} has log from {} on that is not archived", time_text(at))
+        });
+        let failed = self.job().filter(|job| job.phase == Phase::Failed);
+        let failed = failed.filter(|job| known.verified_ms() < Some(job.begun_ms));
+        let failed = failed.and_then(|job| job.outcome).map(|why| format!("node {node}: {why}"));
+        let common = [known.gap(), known.overdue(now_ms)].into_iter().filter(|_| leads);
+        [error.or(lags), failed].into_iter().chain(common).flatten().collect()
+    }
+}
+
+impl Known {
+    /// When the last backup was taken that is verified.
+    pub fn verified_ms(&self) -> Option<u64> {
+        let backups = self.backups.as_ref()?;
+        backups.iter().rfind(|backup| backup.check == Check::Verified).map(|it| it.id.time_ms)
+    }
+
+    /// The newest backup.
+    pub fn newest(&self) -> Option<Backup> {
+        self.backups.as_ref()?.last().copied()
+    }
+
+    fn gap(&self) -> Option<String> {
+        let (after, newest) = (self.archived?.after, self.newest()?);
+        (newest.id.index < after).then(|| {
+            format!(
+                "the archive of the log has a gap up to index {after}: nothing later can be \
+                 restored before the next backup (talus backup create)"
+            )
+        })
+    }
+
+    fn overdue(&self, now_ms: u64) -> Option<String> {
+        let verified = self.verified_ms();
+        self.schedule.filter(|schedule| schedule.is_overdue(verified, now_ms))?;
+        Some(match verified.map(time_text) {
+            Some(time) => format!("a backup is overdue: the last verified one is of {time}"),
+            None => "a backup is overdue: none is verified".into(),
+        })
+    }
+}

@@ -1,0 +1,214 @@
+//! Backups of a keyspace without a node, in a directory.
+
+use std::path::PathBuf;
+
+use bytes::Bytes;
+use prost::Message;
+use proto::log::v1::{Batch, Entry, Item, Request};
+use raft::{Committed, StateMachine, detached_record};
+use storage::{Options, Shared};
+
+use super::catalog::FILES;
+use super::*;
+use crate::identity::Seed;
+use crate::keyspace::{Home, Keyspace};
+
+/// A keyspace, the log that was applied to it, and its backups.
+struct World {
+    keyspace: Keyspace,
+    log: Vec<Committed>,
+    repository: Repository,
+    dir: tempfile::TempDir,
+}
+
+fn unlimited() -> Meter {
+    Meter::new(|| 0)
+}
+
+impl World {
+    fn new() -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let options = Options { background: false, ..Options::default() };
+        let home = Home::new(dir.path().join("live"), options, Shared::new(16 << 20));
+        let location = Location::new(dir.path().join("backups").to_str().unwrap(), None).unwrap();
+        let (keyspace, repository) = (Keyspace::open(home).unwrap(), location.of("c"));
+        Self { keyspace, log: Vec::new(), repository, dir }
+    }
+
+    fn scratch(&self) -> PathBuf {
+        self.dir.path().join(rand::random::<u64>().to_string())
+    }
+
+    /// Applies one entry with these requests, at a log time of its index in seconds.
+    fn write(&mut self, lines: &[&str]) {
+        let item = |line: &&str| {
+            let args = line.split(' ').map(|word| Bytes::from(word.to_owned())).collect();
+            Item { requests: vec![Request { args }], ..Item::default() }
+        };
+        let index = self.log.len() as u64 + 1;
+        let batches = vec![Batch { origin: None, items: lines.iter().map(item).collect() }];
+        let entry = Entry { now_ms: index * 1000, batches, ..Entry::default() };
+        let entry = [Committed { index, term: 1, command: Some(entry.encode_to_vec().into()) }];
+        self.keyspace.apply(&entry, &|_| detached_record(index)).unwrap();
+        self.log.extend(entry);
+    }
+
+    async fn checkpoint(&self) -> Checkpoint {
+        let store = self.keyspace.current().load_full();
+        let mut checkpoint = Checkpoint::take(store, 1, &self.scratch()).await.unwrap();
+        checkpoint.id.time_ms = checkpoint.id.index * 1000;
+        checkpoint
+    }
+
+    /// A verified backup, and how many bytes it has written.
+    async fn backup(&self) -> (BackupId, u64) {
+        let meter = unlimited();
+        let id = self.repository.create(self.checkpoint().await, &meter).await.unwrap();
+        self.fetch(id).await.unwrap();
+        self.repository.mark(id, true).await.unwrap();
+        (id, meter.progress().0)
+    }
+
+    async fn fetch(&self, id: BackupId) -> Result<String> {
+        self.repository.fetch(id, &self.scratch(), 0, &unlimited()).await
+    }
+
+    async fn archive(&self, first: u64, last: u64) {
+        let entries = self.log[first as usize - 1..last as usize].to_vec();
+        self.repository.archive(Span { after: 0, last: first - 1 }, entries).await.unwrap();
+    }
+
+    /// Log index and keys of what is restored.
+    async fn restore(&self, target: Target) -> Result<(u64, u64)> {
+        let (plan, meter) = (self.repository.plan(target).await?, unlimited());
+        let seed = Seed::begin(&self.scratch()).unwrap();
+        let digest = self.repository.fetch(plan.backup, &seed.store_dir(), 0, &meter).await?;
+        let restored = self.repository.replay(&plan, &seed, digest, &meter).await?;
+        Ok((restored.index, restored.keys))
+    }
+
+    async fn ids(&self) -> Vec<BackupId> {
+        self.repository.backups().await.unwrap().iter().map(|backup| backup.id).collect()
+    }
+}
+
+fn at(index: u64) -> Target {
+    Target { index: Some(index), ..Target::default() }
+}
+
+#[tokio::test]
+async fn segments_may_overlap_and_a_gap_is_never_passed_over() {
+    let mut world = World::new();
+    (1..=2).for_each(|key| world.write(&[&format!("SET {key} x")]));
+    world.backup().await;
+    (3..=9).for_each(|key| world.write(&[&format!("SET {key} x")]));
+    for (first, last) in [(1, 4), (3, 3), (4, 6), (8, 9)] {
+        world.archive(first, last).await;
+    }
+    assert_eq!(world.restore(at(2)).await, Ok((2, 2)));
+    assert_eq!(world.restore(at(5)).await, Ok((5, 5)));
+    let moment = |ms| Target { time_ms: Some(ms), ..Target::default() };
+    assert_eq!(world.restore(moment(4000)).await, Ok((4, 4)));
+    for target in [at(1), at(7), at(8), moment(1999), moment(8500), Target::default()] {
+        assert!(matches!(world.restore(target).await, Err(Error::OutOfReach(_))), "{target:?}");
+    }
+    world.backup().await;
+    assert_eq!(world.restore(Target::default()).await, Ok((9, 9)));
+    assert_eq!(world.repository.restorable().await, Ok(vec![2..=6, 9..=9]));
+}
+
+#[tokio::test]
+async fn before_a_flush_is_after_what_came_before_it_in_its_entry() {
+    let mut world = World::new();
+    world.write(&["SET a x"]);
+    world.backup().await;
+    world.write(&["SET b x", "SET c x", "flushall", "SET d x", "FLUSHDB"]);
+    world.backup().await;
+    world.write(&["SET e x"]);
+    world.write(&["FLUSHDB ASYNC"]);
+    world.archive(2, 4).await;
+    assert_eq!(world.restore(Target { before_flush: true, ..Target::default() }).await, Ok((4, 1)));
+    assert_eq!(world.restore(Target { before_flush: true, ..at(3) }).await, Ok((2, 3)));
+}
+
+#[tokio::test]
+async fn backups_share_files_and_pruning_leaves_those_that_are_used() {
+    let mut world = World::new();
+    let noise: String = (0..50_000).map(|_| format!("{:08x}", rand::random::<u32>())).collect();
+    world.write(&[&format!("SET large {noise}")]);
+    let (_, whole) = world.backup().await;
+    for index in 2..=3 {
+        world.write(&["INCR small"]);
+        world.archive(index, index).await;
+        assert!(world.backup().await.1 < whole / 2);
+    }
+    let (ids, chunks) = (world.ids().await, world.repository.list(FILES).await.unwrap());
+    world.repository.prune(2).await.unwrap();
+    assert_eq!(world.ids().await, ids[1..]);
+    assert!(world.repository.list(FILES).await.unwrap().len() < chunks.len());
+    assert_eq!(world.repository.segments().await.unwrap().len(), 1);
+    assert_eq!(world.restore(Target { backup: Some(ids[1]), ..at(3) }).await, Ok((3, 2)));
+}
+
+#[tokio::test]
+async fn a_file_is_not_taken_for_another_of_its_name() {
+    let (mut one, mut other) = (World::new(), World::new());
+    other.repository = one.repository.clone();
+    one.write(&["SET key 1"]);
+    other.write(&["SET key 2"]);
+    let (first, second) = (one.backup().await.0, other.backup().await.0);
+    assert_ne!(one.fetch(first).await.unwrap(), one.fetch(second).await.unwrap());
+}
+
+#[tokio::test]
+async fn a_backup_beside_which_another_is_finished_withdraws() {
+    let mut world = World::new();
+    world.write(&["SET a x"]);
+    world.backup().await;
+    let (checkpoint, rate) = (world.checkpoint().await, unlimited());
+    let repository = world.repository.clone();
+    let mut slow = Box::pin(repository.create(checkpoint, &rate));
+    // It stands still once it has chosen what it shares.
+    while rate.progress().1 == 0 {
+        assert!(futures::poll!(&mut slow).is_pending());
+        tokio::task::yield_now().await;
+    }
+    world.write(&["SET b x"]);
+    let (quick, _) = world.backup().await;
+    world.repository.prune(1).await.unwrap();
+    assert_eq!(slow.await, Err(Error::Overtaken));
+    assert_eq!(world.ids().await, [quick]);
+    world.fetch(quick).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_restore_does_not_begin_without_room() {
+    let mut world = World::new();
+    world.write(&["SET a x"]);
+    let (id, _) = world.backup().await;
+    let fetched = world.repository.fetch(id, &world.scratch(), u64::MAX, &unlimited()).await;
+    assert!(matches!(fetched, Err(Error::Local { why, .. }) if why.ends_with("are free")));
+}
+
+#[tokio::test]
+async fn a_meter_holds_its_rate() {
+    let (meter, begun) = (Meter::new(|| 10_000), crate::clock::now());
+    tokio::join!(meter.pass(300), meter.pass(300));
+    assert!(begun.elapsed() >= Duration::from_millis(60));
+}
+
+#[test]
+fn what_is_due_follows_from_the_newest_backup() {
+    let schedule = Schedule { every_s: 10, since_ms: 0 };
+    let id = BackupId { time_ms: 1000, index: 5, node: 1 };
+    let due = |check, after, now_ms| {
+        schedule.due(Some(Backup { id, check }), Some(Span { after, last: 9 }), now_ms)
+    };
+    assert_eq!(schedule.due(None, None, 0), Some(Task::Create));
+    assert_eq!(due(Check::Verified, 5, 10_999), None);
+    assert_eq!(due(Check::Verified, 5, 11_000), Some(Task::Create));
+    assert_eq!(due(Check::Verified, 6, 2000), Some(Task::Create), "there is a gap after it");
+    assert_eq!(due(Check::Damaged, 5, 2000), Some(Task::Create));
+    assert_eq!(due(Check::Unverified, 5, 2000), Some(Task::Verify(id)));
+    assert!(!schedule.is_overdue(None, 320_000) && schedule.is_overdue(None, 321_000));
+}
