@@ -4,10 +4,14 @@
 CACHE  := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/talus
 VALKEY_VERSION := 9.1.0
 VALKEY := $(CACHE)/valkey-$(VALKEY_VERSION)/bin/valkey-server
+# Its `serve s3` is the object store of the tests.
+RCLONE_VERSION := 1.73.3
+RCLONE := $(CACHE)/rclone-$(RCLONE_VERSION)/bin/rclone
 DENY_VERSION := 0.19.0
 DENY := $(CACHE)/cargo-deny-$(DENY_VERSION)/bin/cargo-deny
 export CARGO_TARGET_DIR ?= $(CACHE)/target
 export TALUS_VALKEY ?= $(VALKEY)
+export TALUS_RCLONE ?= $(RCLONE)
 
 BUILD_PACKAGES := gcc g++ make libclang-dev
 TEST_PACKAGES  := redis-server redis-tools curl iproute2 python3-pip python3-venv e2fsprogs mount strace tcl
@@ -150,7 +154,7 @@ setup:
 setup-test: setup
 	$(call install,$(TEST_PACKAGES))
 	@command -v cargo-nextest >/dev/null || cargo install --locked cargo-nextest
-	@$(MAKE) --no-print-directory $(VALKEY)
+	@$(MAKE) --no-print-directory $(VALKEY) $(RCLONE)
 	@command -v npm >/dev/null || $(MAKE) --no-print-directory setup-node
 	@[ "$$(cat $(CLIENTS)/versions 2>/dev/null)" = "$(PYTHON_CLIENTS) $(NODE_CLIENTS)" ] || \
 	  $(MAKE) --no-print-directory setup-clients
@@ -160,6 +164,12 @@ $(VALKEY):
 	@command -v micromamba >/dev/null && micromamba create --quiet --yes --prefix $(abspath $(@D)/..) \
 	  --override-channels --channel conda-forge valkey-server=$(VALKEY_VERSION) >/dev/null || \
 	  echo "Valkey could not be fetched by micromamba: install that, or set TALUS_VALKEY to a valkey-server"
+
+# That of Debian 12 does not serve S3 yet.
+$(RCLONE):
+	@command -v micromamba >/dev/null && micromamba create --quiet --yes --prefix $(abspath $(@D)/..) \
+	  --override-channels --channel conda-forge rclone=$(RCLONE_VERSION) >/dev/null || \
+	  echo "rclone could not be fetched by micromamba: install that, or set TALUS_RCLONE to an rclone"
 
 # To compile it would take longer than all the rest of `make lint`.
 $(DENY):

@@ -297,6 +297,11 @@ impl Life {
         self.dir.join("shard-0")
     }
 
+    /// Where a backup is prepared; nothing there outlasts a start.
+    pub fn backup_dir(&self) -> PathBuf {
+        self.dir.join("backup")
+    }
+
     /// Sees that what was opened before is still there, and no copy, unless the original is gone:
     /// then it lives here from the next start that is counted.
     ///

@@ -3,6 +3,8 @@
 
 #[path = "cluster/addresses.rs"]
 mod addresses;
+#[path = "cluster/backup.rs"]
+mod backup;
 #[path = "cluster/blocking.rs"]
 mod blocking;
 #[path = "cluster/clocks.rs"]

@@ -82,7 +82,7 @@ fn commands_know_neither_network_nor_clock() {
 }
 
 /// What `src/` consists of: each knows some of those after it, and none before.
-const ROOMS: [&str; 20] = [
+const ROOMS: [&str; 21] = [
     "node",
     "cli",
     "admin",

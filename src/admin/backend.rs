@@ -2,9 +2,11 @@
 //!
 //! HTTP, gRPC and the command line all speak these types, so that a verb means the same on each.
 
+use super::backup::{BackupView, Interval};
 use super::migration;
 use super::preflight::Preflight;
 use super::refusal::Refusal;
+use crate::backup::Job;
 use crate::config::live::Shown;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
@@ -35,6 +37,14 @@ pub trait AdminBackend: Send + Sync + 'static {
     fn verify(&self, slots: Range<u16>) -> Answer<'_, DigestView>;
     /// Makes this node the only voter of a new cluster, if its own has no quorum and that is `confirmed`.
     fn recover(&self, confirmed: bool) -> Answer<'_, Done>;
+    /// How the backups of the cluster are.
+    fn backups(&self) -> Answer<'_, BackupView>;
+    /// Has a member begin to take one.
+    fn begin_backup(&self) -> Answer<'_, Job>;
+    /// The job that each member runs, or ran last.
+    fn backup_jobs(&self) -> Answer<'_, Vec<Job>>;
+    /// Sets how often one is taken.
+    fn schedule_backups(&self, interval: Interval) -> Answer<'_, Done>;
     /// All metrics in the text format of Prometheus.
     fn metrics(&self) -> String;
     /// The configuration of this node.

@@ -11,6 +11,7 @@
 //!   machine, and only while there is no token.
 
 pub mod backend;
+pub mod backup;
 mod gates;
 mod listener;
 pub mod migration;

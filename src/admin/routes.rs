@@ -1,6 +1,7 @@
 //! Every path, its handler and its description.
 
 use super::backend::{Action, AdminBackend, ClusterView, DigestView, Done, NewMember};
+use super::backup;
 use super::migration::{self, abort_migration, cut_over, start_migration};
 use super::preflight::Preflight;
 use super::refusal::{Code, Refusal};
@@ -49,6 +50,9 @@ pub fn guarded() -> Router<Arc<dyn AdminBackend>> {
         .route("/v1/digest", get(digest))
         .route("/v1/verify", post(verify))
         .route("/v1/recover", post(recover))
+        .route("/v1/backup", get(backup::backups))
+        .route("/v1/backup/jobs", get(backup::backup_jobs).post(backup::begin_backup))
+        .route("/v1/backup/schedule", post(backup::schedule_backups))
         .route("/v1/config", get(config))
         .route(
             "/v1/migration",
@@ -80,6 +84,10 @@ pub fn guarded() -> Router<Arc<dyn AdminBackend>> {
         digest,
         verify,
         recover,
+        backup::backups,
+        backup::backup_jobs,
+        backup::begin_backup,
+        backup::schedule_backups,
         config,
         migration::migration,
         migration::start_migration,

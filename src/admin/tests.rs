@@ -115,6 +115,22 @@ impl AdminBackend for Fake {
         self.snapshot()
     }
 
+    fn backups(&self) -> Answer<'_, backup::BackupView> {
+        async { Ok(backup::BackupView::default()) }.boxed()
+    }
+
+    fn begin_backup(&self) -> Answer<'_, crate::backup::Job> {
+        async { Err(Refusal::new(Code::Conflict, "no location")) }.boxed()
+    }
+
+    fn backup_jobs(&self) -> Answer<'_, Vec<crate::backup::Job>> {
+        async { Ok(Vec::new()) }.boxed()
+    }
+
+    fn schedule_backups(&self, _: backup::Interval) -> Answer<'_, Done> {
+        self.snapshot()
+    }
+
     fn metrics(&self) -> String {
         "# EOF\n".into()
     }
@@ -310,6 +326,7 @@ async fn without_a_token_others_than_this_machine_need_a_user_with_the_right() {
         (there, "db", ANN, "GET", "/v1/migration", 403),
         (there, "db", ANN, "GET", "/v1/digest", 403),
         (there, "db", ANN, "POST", "/v1/snapshot", 403),
+        (there, "db", ANN, "POST", "/v1/backup/jobs", 403),
     ] {
         let request = axum::extract::Request::builder().method(method).uri(path);
         let request = request.header("Host", host).header("Authorization", sent);
@@ -361,7 +378,7 @@ async fn every_path_is_described() {
     let (_, description) = server.ask("GET /api/openapi.json", "").await;
     let paths = description["paths"].as_object().expect("paths");
     let verbs: usize = paths.values().filter_map(Value::as_object).map(serde_json::Map::len).sum();
-    assert_eq!((paths.len(), verbs), (21, 23));
+    assert_eq!((paths.len(), verbs), (24, 27));
     for path in paths.keys() {
         let path = path.replace("{id}", "3");
         let statuses = [

@@ -5,6 +5,7 @@
 //! that nothing here knows what a node is made of.
 
 mod access;
+mod backup;
 mod change;
 mod client;
 mod cluster;
@@ -50,6 +51,9 @@ enum Verb {
     Playground(playground::Playground),
     /// Look at a cluster and change it
     Cluster(cluster::Cluster),
+    /// Take, schedule, list, verify and restore backups
+    #[command(subcommand)]
+    Backup(backup::Backup),
     /// Show how busy the members of a cluster are, until interrupted
     Top(top::Top),
     /// Check this machine for the node that `serve` would run with the same options, and its cluster if it runs;
@@ -92,6 +96,7 @@ impl Verb {
             Verb::Serve(serve) => serve.run(node).map(|()| ExitCode::SUCCESS),
             Verb::Playground(playground) => playground.run().map(|()| ExitCode::SUCCESS),
             Verb::Cluster(cluster) => cluster.run(),
+            Verb::Backup(backup) => backup.run().map(|()| ExitCode::SUCCESS),
             Verb::Top(top) => top.run(),
             Verb::Doctor(doctor) => Ok(doctor.run()),
             Verb::Import(import) => import.run(),

@@ -49,9 +49,12 @@ fn help_names_values_by_what_they_are() {
         "HOST:PORT",
         "HOST:PORT...",
         "HOST[:PORT]",
+        "ID",
+        "INDEX",
         "IP:PORT",
         "KEY=VALUE",
         "LEVEL",
+        "LOCATION",
         "MEMBER",
         "NAME",
         "NEW_MEMBER",
@@ -61,6 +64,7 @@ fn help_names_values_by_what_they_are() {
         "PORT",
         "SECONDS",
         "SIZE",
+        "TIME",
         "URL",
     ];
     for name in value_names(&Cli::command()) {

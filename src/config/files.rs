@@ -21,7 +21,9 @@ impl Config {
         // A snapshot is due at this size; while it is made, as much again may be written.
         let log_bytes = 2 * (raft.snapshot_log_bytes.0 + raft.log_keep_bytes.0);
         let log_files = log_bytes.div_ceil(raft.log_segment_bytes.0);
-        let data_files = storage::OPEN_FILES_MAX as u64;
+        // A backup is opened as a store, too.
+        let stores = if self.backup.location.is_empty() { 1 } else { 2 };
+        let data_files = stores * storage::OPEN_FILES_MAX as u64;
         let handshakes = (self.tls_bindings().len() * HANDSHAKES_MAX) as u64;
         log_files + data_files + handshakes + u64::from(self.admin.connections_max) + SUNDRY
     }
@@ -34,6 +36,11 @@ impl Config {
         let limit = raise_limit(own + u64::from(clients));
         u32::try_from(limit.saturating_sub(own)).map_or(clients, |fit| fit.min(clients))
     }
+}
+
+/// Raises the limit of a process that opens one store and serves nobody, as far as that is allowed.
+pub fn provide_store_files() {
+    raise_limit(storage::OPEN_FILES_MAX as u64 + SUNDRY);
 }
 
 /// Makes the soft limit `wanted`, or what the hard limit allows; what it is then.

@@ -419,6 +419,23 @@ settings! {
         /// volatile-random or volatile-ttl, as in Redis.
         eviction_policy: EvictionPolicy = "noeviction" .redis("maxmemory-policy").live();
     }
+    /// Backups, and the archive of the log; `talus backup` takes, schedules and restores them. The same on
+    /// all nodes, please.
+    backup: Backup {
+        /// Where they go: a directory that all nodes share, or s3://BUCKET/PATH, gs://… or az://…, with
+        /// credentials in the environment. From the first backup on, the log is archived there, too.
+        location: String = "" .flag("backup-location", "LOCATION");
+        /// File with at least 32 random characters, by which all of it is encrypted; empty is none.
+        /// Nothing can be restored without it. Another key needs another location.
+        key_file: String = "" .flag("backup-key-file", "FILE");
+        /// A backup is written, and read to be verified, no faster than this per second; 0 is no limit.
+        bytes_per_s: Bytes = "64mb" .live();
+        /// So many verified backups are kept, and the log from the oldest of them on.
+        keep: u32 = "7" .within(1, 10_000).live();
+        /// Where a backup is restored to be verified, which takes as much room as the data. Empty: in
+        /// the data directory.
+        verify_dir: String = "";
+    }
     /// What all clients together may use.
     limits: Limits {
         /// Bytes of requests that wait to be executed. Above, new ones are answered with `-BUSY`.

@@ -16,12 +16,15 @@ use storage::SLOTS;
 
 use super::orders::{self, Order};
 use super::service::ask_digest;
-use super::{changes, recovery, verify};
+use super::{backup, changes, recovery, verify};
 use crate::admin::backend::{Answer, Load, Login, MemberView, Right, Role, State, open_members};
+use crate::admin::backup::{BackupView, Interval};
 use crate::admin::refusal::Code;
 use crate::admin::{
     Action, AdminBackend, ClusterFacts, ClusterView, DigestView, Done, Preflight, Refusal,
 };
+use crate::backup::{Job, Task};
+use crate::clock::wall_clock_ms;
 use crate::commands::feature_level;
 use crate::config::live::Shown;
 use crate::identity::Marks;
@@ -95,6 +98,11 @@ pub(super) async fn report(server: &Arc<Server>, replica: &Arc<Replica>, digest_
         ..Report::default()
     };
     report.warnings.extend(super::gate::warnings(server, status.node));
+    report.warnings.extend(server.backups.warnings(
+        status.node,
+        status.is_leader(),
+        wall_clock_ms(),
+    ));
     if digest_at > 0 {
         match replica.digest(digest_at, 0..SLOTS).await {
             Ok(digest) => report.digest = digest,
@@ -216,6 +224,22 @@ impl AdminBackend for Backend {
 
     fn recover(&self, confirmed: bool) -> Answer<'_, Done> {
         Box::pin(recovery::recover(&self.server, confirmed))
+    }
+
+    fn backups(&self) -> Answer<'_, BackupView> {
+        Box::pin(backup::view(&self.server))
+    }
+
+    fn begin_backup(&self) -> Answer<'_, Job> {
+        Box::pin(backup::assign(&self.server, Task::Create))
+    }
+
+    fn backup_jobs(&self) -> Answer<'_, Vec<Job>> {
+        Box::pin(async { Ok(backup::jobs(&self.server).await) })
+    }
+
+    fn schedule_backups(&self, interval: Interval) -> Answer<'_, Done> {
+        Box::pin(orders::ask_leader(&self.server, Order::ScheduleBackups { interval }))
     }
 
     fn metrics(&self) -> String {

@@ -7,6 +7,7 @@
 //! REPLICAOF replaces the life and with it the replica; connections and ports stay.
 
 mod backend;
+mod backup;
 mod changes;
 mod control;
 mod disk;
@@ -101,6 +102,7 @@ async fn serve(live: Live, original_is_gone: bool) -> Result<(), Failure> {
     let config = live.config();
     let first_users = FirstUsers::read(&live).map_err(Failure::new)?;
     let tls = Tls::open(live.clone()).map_err(Failure::new)?;
+    let backup_location = backup::location(&config)?;
     // Ports before files: a taken port must not leave a trace.
     let sockets = Sockets::bind(&config)?;
     let data = DataDir::open(config.node.data_dir.as_ref()).map_err(data_failure)?;
@@ -116,6 +118,7 @@ async fn serve(live: Live, original_is_gone: bool) -> Result<(), Failure> {
     let server = Arc::new(server);
     server.telemetry.add_source(samples::source(&server));
     disk::start(&server);
+    backup::start(&server, backup_location);
     parts.serve_nodes(&server);
     tokio::spawn(Arc::clone(&server.tls).watch());
     tokio::spawn(server::publish_events(Arc::clone(&server)));

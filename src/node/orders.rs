@@ -18,8 +18,10 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{backend, changes, service, verify};
+use super::{backend, backup, changes, service, verify};
+use crate::admin::backup::Interval;
 use crate::admin::{Action, Code, Refusal};
+use crate::backup::Task;
 use crate::identity::Marks;
 use crate::server::{Barred, Replica, Request, Server};
 
@@ -42,6 +44,12 @@ pub(super) enum Order {
     Condemn { place: String },
     /// Drop that data, and join the cluster behind this address again.
     Rejoin { address: String, votes: bool },
+    /// Begin to work on a backup.
+    Backup { task: Task },
+    /// Say how far that is.
+    BackupJob,
+    /// To the leader: set how often one is taken.
+    ScheduleBackups { interval: Interval },
 }
 
 impl Order {
@@ -49,6 +57,8 @@ impl Order {
     fn limit(&self) -> Duration {
         Duration::from_secs(match self {
             Self::Drain { .. } | Self::Digest { .. } => 10,
+            Self::Backup { .. } | Self::BackupJob => 10,
+            Self::ScheduleBackups { .. } => 45,
             Self::Preflight { .. } | Self::Condemn { .. } => 30,
             Self::Rejoin { .. } => 45,
             Self::Verify { .. } => verify::DIGEST_MAX.as_secs(),
@@ -131,6 +141,11 @@ fn carry_out(server: &Arc<Server>, order: Order) -> BoxFuture<'_, Result<Value, 
             Order::Digest { index, slots } => {
                 let digest = replica.digest(index, slots).await;
                 return digest.map(Value::from).map_err(|why| Refusal::new(Code::Conflict, why));
+            }
+            Order::Backup { task } => return Ok(json!(backup::job::begin(server, task)?)),
+            Order::BackupJob => return Ok(json!(backup::own_job(server)?)),
+            Order::ScheduleBackups { interval } => {
+                return Ok(json!(backup::set_schedule(server, interval).await?));
             }
             Order::Condemn { place } => {
                 take_out(server, &replica, |marks| marks.diverged = Some(place)).await?;

@@ -21,6 +21,7 @@ fn samples(server: &Server) -> Vec<Sample> {
     samples.push(flag("drained", "1 while this node is drained", replica.is_drained()));
     let has_diverged = replica.marked().marks.diverged.is_some();
     samples.push(flag("diverged", "1 if its data differs from the majority's", has_diverged));
+    samples.extend(super::backup::samples(server));
     samples.extend(log(&replica.wal.stats()));
     samples.extend(store(&replica.current.load().stats()));
     samples.push(Sample::new(

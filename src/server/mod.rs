@@ -131,6 +131,8 @@ pub struct Server {
     pub saves: Saves,
     /// BGREWRITEAOF.
     pub rewrites: Saves,
+    /// Backups, and the archive of the log.
+    pub backups: crate::backup::State,
     /// Whether the leader proposes sweeps of expired keys.
     pub sweeps: AtomicBool,
     /// Held while restrictions are updated, lest a verdict by older settings come last.
@@ -176,6 +178,7 @@ impl Server {
             memory: MemoryMarks::default(),
             saves: Saves::default(),
             rewrites: Saves::default(),
+            backups: Default::default(),
             sweeps: AtomicBool::new(true),
             restricting: Mutex::default(),
             lacks_room: AtomicBool::default(),

@@ -1,6 +1,6 @@
 //! This node's replica of a shard, as the connections use it.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -193,6 +193,11 @@ impl Replica {
     /// Keys in all databases.
     pub fn key_count(&self) -> u64 {
         self.current.load().stats().dbs.iter().map(|db| db.keys).sum()
+    }
+
+    /// See [`Life::backup_dir`].
+    pub fn backup_dir(&self) -> PathBuf {
+        self.life.lock().backup_dir()
     }
 
     /// Bytes of its files.

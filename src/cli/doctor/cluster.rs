@@ -2,6 +2,7 @@
 
 use super::Finding;
 use crate::admin::backend::{ClusterView, Health, MemberView, State};
+use crate::admin::backup::BackupView;
 use crate::cli::client::Client;
 use crate::cli::{Failure, access, table};
 use crate::config::Config;
@@ -16,9 +17,18 @@ pub fn examine(config: &Config) -> Vec<Finding> {
         return vec![Finding::warning("cluster", "the node runs, without HTTP to ask it by", mend)];
     };
     match client(config, address).and_then(|it| it.ask(Method::GET, "/v1/cluster", None)) {
-        Ok(view) => judge(&view),
+        Ok(view) => judge(&view).into_iter().chain(backups(config, address)).collect(),
         Err(failure) => Finding::of("cluster", failure),
     }
+}
+
+/// What fails or is overdue is among the warnings of the cluster.
+fn backups(config: &Config, address: SocketAddr) -> Option<Finding> {
+    let client = client(config, address).ok().filter(|_| !config.backup.location.is_empty())?;
+    let view: BackupView = client.ask(Method::GET, "/v1/backup", None).ok()?;
+    let finding = Finding::ok("backups", format!("{}; {}", view.schedule(), view.verified()));
+    let mend = "talus backup create, or talus backup schedule --every 1day";
+    Some(finding.warn_if(view.verified_ms.is_none(), "nothing is known to restore", mend))
 }
 
 fn client(config: &Config, address: SocketAddr) -> Result<Client, Failure> {

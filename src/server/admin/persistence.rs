@@ -124,8 +124,8 @@ pub fn unsaved_changes(server: &Server) -> u64 {
     server.telemetry.counters.keyspace_changes.get().saturating_sub(saved)
 }
 
-/// BGREWRITEAOF: takes a snapshot, and drops all of the log that it holds. A member that lacks some of that gets
-/// the snapshot.
+/// BGREWRITEAOF: takes a snapshot, and drops all of the log that it holds, unless that has yet to be archived. A
+/// member that lacks some of it gets the snapshot.
 pub fn rewrite_log(server: &Arc<Server>) -> Reply {
     if !server.rewrites.begin() {
         return Reply::Error(refusal("Background append only file rewriting already in progress"));
@@ -135,7 +135,7 @@ pub fn rewrite_log(server: &Arc<Server>) -> Reply {
         let began = server::now();
         let taken = consensus.snapshot(SNAPSHOT_TIME_MAX).await;
         match &taken {
-            Ok(index) => consensus.purge(*index).await,
+            Ok(index) => consensus.purge(server.backups.last_unneeded().min(*index)).await,
             Err(error) => tracing::warn!(%error, "BGREWRITEAOF took no snapshot"),
         }
         server.rewrites.end(began.elapsed(), taken.is_err());

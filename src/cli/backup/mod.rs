@@ -1,0 +1,133 @@
+//! `talus backup …`. Running nodes take backups; `stored` reads them, and needs no node.
+
+mod stored;
+
+use std::num::NonZeroU64;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use indicatif::{ProgressBar, ProgressStyle};
+use serde_json::json;
+use ureq::http::Method;
+
+use super::client::Client;
+use super::cluster::Remote;
+use super::{Failure, say};
+use crate::admin::Done;
+use crate::admin::backup::{BackupView, Interval};
+use crate::backup::{Job, Phase};
+
+/// Between two looks at how far something is.
+const PAUSE: Duration = Duration::from_millis(200);
+/// So often in a row a node may fail to tell of its job.
+const SILENCES_MAX: u32 = 10;
+
+#[derive(Subcommand)]
+pub enum Backup {
+    /// Have a member take a backup to the nodes' --backup-location and verify it, and wait for that
+    Create {
+        #[command(flatten)]
+        remote: Remote,
+    },
+    /// Set or show how often backups are taken
+    Schedule(Schedule),
+    /// Show the backups at a location, and to which log indexes it can be restored
+    List(stored::List),
+    /// Restore into a temporary directory, and compare the digest of the backup with that of the original
+    Verify(stored::Verify),
+    /// Restore into an empty data directory, in which `talus serve` then founds a new cluster
+    Restore(stored::Restore),
+}
+
+#[derive(Args)]
+pub struct Schedule {
+    #[command(flatten)]
+    remote: Remote,
+    /// Time from one backup to the next, as in 6h or 1day
+    #[arg(long, value_name = "TIME", value_parser = seconds)]
+    every: Option<NonZeroU64>,
+    /// Take no more backups by schedule
+    #[arg(long, conflicts_with = "every")]
+    off: bool,
+}
+
+impl Backup {
+    pub fn run(self) -> Result<(), Failure> {
+        match self {
+            Self::Create { remote } => create(&remote.client()?),
+            Self::Schedule(schedule) => schedule.run(),
+            Self::List(list) => block_on(list.run()),
+            Self::Verify(verify) => block_on(verify.run()),
+            Self::Restore(restore) => block_on(restore.run()),
+        }
+    }
+}
+
+impl Schedule {
+    fn run(self) -> Result<(), Failure> {
+        let client = self.remote.client()?;
+        if self.every.is_none() && !self.off {
+            let view: BackupView = client.ask(Method::GET, "/v1/backup", None)?;
+            say(format!("{}; {}\n", view.schedule(), view.verified()));
+            return Ok(());
+        }
+        let body = Some(json!(Interval { every_s: self.every }));
+        let done: Done = client.ask(Method::POST, "/v1/backup/schedule", body)?;
+        say(done.message + "\n");
+        Ok(())
+    }
+}
+
+fn create(client: &Client) -> Result<(), Failure> {
+    let mut job: Job = client.ask(Method::POST, "/v1/backup/jobs", None)?;
+    let bar = progress_bar();
+    while job.is_running() {
+        let doing = if job.phase == Phase::Writing { "writes" } else { "verifies" };
+        bar.set_message(format!("node {} {doing}", job.node));
+        show(&bar, (job.bytes_done, job.bytes_total));
+        job = follow(client, &job)?;
+    }
+    drop(bar);
+    let outcome = format!("node {}: {}", job.node, job.outcome.unwrap_or_default());
+    if job.phase == Phase::Failed {
+        return Err(Failure::new(outcome));
+    }
+    say(outcome + "\n");
+    Ok(())
+}
+
+/// A job as it is a moment later.
+fn follow(client: &Client, job: &Job) -> Result<Job, Failure> {
+    for _ in 0..SILENCES_MAX {
+        std::thread::sleep(PAUSE);
+        let jobs: Vec<Job> = client.ask(Method::GET, "/v1/backup/jobs", None).unwrap_or_default();
+        let is_it = |it: &Job| (it.node, it.begun_ms) == (job.node, job.begun_ms);
+        if let Some(job) = jobs.into_iter().find(is_it) {
+            return Ok(job);
+        }
+    }
+    let text = format!("node {} no longer tells of this backup", job.node);
+    Err(Failure::new(text).help("`talus backup list` shows whether it was finished"))
+}
+
+/// On standard error, if that is a terminal; it is cleared when it is dropped.
+fn progress_bar() -> ProgressBar {
+    let style = ProgressStyle::with_template("{msg} {wide_bar} {bytes}/{total_bytes}");
+    ProgressBar::new(0).with_style(style.expect("a valid template"))
+}
+
+fn show(bar: &ProgressBar, (done, total): (u64, u64)) {
+    bar.set_length(total.max(done));
+    bar.set_position(done);
+}
+
+fn block_on(work: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
+    // Its threads have the stack that applying the log needs.
+    let runtime = raft::runtime(1);
+    runtime.map_err(|error| Failure::new(format!("cannot start threads: {error}")))?.block_on(work)
+}
+
+fn seconds(text: &str) -> Result<NonZeroU64, String> {
+    let time = humantime::parse_duration(text).map_err(|error| error.to_string())?;
+    NonZeroU64::new(time.as_secs()).ok_or_else(|| "at least a second".into())
+}

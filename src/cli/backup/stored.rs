@@ -1,0 +1,280 @@
+//! `talus backup list`, `verify` and `restore`: they read the location itself, for the cluster may be gone.
+
+use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
+
+use clap::Args;
+use serde::Serialize;
+
+use super::{PAUSE, progress_bar, show};
+use crate::backup::{
+    BackupId, Check, Error, Location, Meter, Plan, Repository, Restored, Target, time_text,
+};
+use crate::cli::table::{self, Align};
+use crate::cli::{Failure, data_failure, say};
+use crate::config::files::provide_store_files;
+use crate::config::value::{Bytes, Value};
+use crate::identity::Seed;
+
+// Where backups lie.
+#[derive(Args)]
+struct Source {
+    /// A directory, or s3://BUCKET/PATH, gs://… or az://…
+    #[arg(env = "TALUS_BACKUP__LOCATION")]
+    location: String,
+    /// File with the key, if the backups are encrypted
+    #[arg(long, value_name = "FILE", env = "TALUS_BACKUP__KEY_FILE")]
+    key_file: Option<PathBuf>,
+    /// The id of the cluster, or its beginning, if several have backups there
+    #[arg(long, value_name = "ID")]
+    cluster: Option<String>,
+}
+
+// Which state, and how fast.
+#[derive(Args)]
+struct Wanted {
+    #[command(flatten)]
+    source: Source,
+    /// Begin with this backup; without --to-… or --before-flush, restore just that [default: all that there is]
+    #[arg(long, value_name = "ID")]
+    backup: Option<BackupId>,
+    /// The state after this log entry
+    #[arg(long, value_name = "INDEX")]
+    to_index: Option<u64>,
+    /// The state at this moment, in UTC: 2026-03-01T12:30:00Z
+    #[arg(long, value_name = "TIME", value_parser = time_ms, conflicts_with = "to_index")]
+    to_time: Option<u64>,
+    /// The state just before the last FLUSHALL or FLUSHDB; with --to-…, the last one up to there
+    #[arg(long)]
+    before_flush: bool,
+    /// Read no more than this per second, as in 50mb; 0 is no limit
+    #[arg(long, value_name = "SIZE", value_parser = bytes, default_value = "0")]
+    bytes_per_s: u64,
+}
+
+#[derive(Args)]
+pub struct List {
+    #[command(flatten)]
+    source: Source,
+    /// As JSON
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Args)]
+pub struct Verify {
+    #[command(flatten)]
+    wanted: Wanted,
+    /// Where there is room for the data [default: the directory for temporary files]
+    #[arg(long, value_name = "DIR")]
+    dir: Option<PathBuf>,
+}
+
+#[derive(Args)]
+pub struct Restore {
+    #[command(flatten)]
+    wanted: Wanted,
+    /// The data directory of the first node of the new cluster
+    #[arg(long, value_name = "DIR")]
+    data_dir: PathBuf,
+}
+
+impl Source {
+    /// Of the clusters that are meant, those with backups; at least one.
+    async fn repositories(&self) -> Result<Vec<Repository>, Failure> {
+        let location = Location::new(&self.location, self.key_file.as_deref())?;
+        let (beginning, mut found) = (self.cluster.as_deref().unwrap_or_default(), Vec::new());
+        for cluster in location.clusters().await?.iter().filter(|id| id.starts_with(beginning)) {
+            let repository = location.of(cluster);
+            if !repository.backups().await?.is_empty() {
+                found.push(repository);
+            }
+        }
+        let whose = self.cluster.as_ref().map(|id| format!(" of cluster {id}")).unwrap_or_default();
+        match found.is_empty() {
+            true => Err(Failure::new(format!("{location} has no backups{whose}"))),
+            false => Ok(found),
+        }
+    }
+}
+
+impl Wanted {
+    async fn plan(&self) -> Result<(Repository, Plan), Failure> {
+        let Self { backup, to_index: index, to_time: time_ms, before_flush, .. } = *self;
+        // The newest may be one that was started empty, by mistake.
+        let Ok([repository]) = <[_; 1]>::try_from(self.source.repositories().await?) else {
+            let text = format!("{} has backups of several clusters", self.source.location);
+            return Err(
+                Failure::new(text).help("name one by --cluster; `talus backup list` shows them")
+            );
+        };
+        let plan = repository.plan(Target { backup, index, time_ms, before_flush }).await?;
+        Ok((repository, plan))
+    }
+
+    /// Carries a plan out, and shows how far it is. With `marks` the location is told whether the backup is sound.
+    async fn restore(
+        &self,
+        from: &Repository,
+        plan: &Plan,
+        seed: &Seed,
+        marks: bool,
+    ) -> Result<String, Failure> {
+        provide_store_files();
+        let rate = self.bytes_per_s;
+        let (meter, bar) = (Meter::new(move || rate), progress_bar());
+        let restored = async {
+            bar.set_message("the backup");
+            let fetched = from.fetch(plan.backup, &seed.store_dir(), 0, &meter).await;
+            if marks
+                && matches!(fetched, Ok(_) | Err(Error::Damaged { .. }))
+                && let Err(error) = from.mark(plan.backup, fetched.is_ok()).await
+            {
+                bar.suspend(|| eprintln!("warning: the outcome is not noted: {error}"));
+            }
+            bar.set_message("the log");
+            from.replay(plan, seed, fetched?, &meter).await
+        };
+        let shown = async {
+            loop {
+                show(&bar, meter.progress());
+                tokio::time::sleep(PAUSE).await;
+            }
+        };
+        let Restored { index, time_ms, keys, digest } = tokio::select! {
+            restored = restored => restored?,
+            never = shown => never,
+        };
+        let point =
+            if self.before_flush { "just before the flush at log index" } else { "log index" };
+        let (backup, time) = (plan.backup, time_text(time_ms));
+        Ok(format!(
+            "backup {backup} restores to {point} {index}, of {time}: {keys} keys, digest {digest}\n"
+        ))
+    }
+}
+
+impl Restore {
+    pub async fn run(self) -> Result<(), Failure> {
+        let (repository, plan) = self.wanted.plan().await?;
+        let seed = Seed::begin(&self.data_dir).map_err(data_failure)?;
+        let outcome = self.wanted.restore(&repository, &plan, &seed, false).await?;
+        seed.finish().map_err(data_failure)?;
+        let dir = self.data_dir.display();
+        say(format!("{outcome}`talus serve --data-dir {dir}` founds a cluster with it\n"));
+        Ok(())
+    }
+}
+
+impl Verify {
+    pub async fn run(self) -> Result<(), Failure> {
+        let name = format!("talus-verify-{:08x}", rand::random::<u32>());
+        let dir = self.dir.clone().unwrap_or_else(std::env::temp_dir).join(name);
+        let outcome = tokio::select! {
+            outcome = self.restore_in(&dir) => outcome,
+            Ok(()) = tokio::signal::ctrl_c() => Err(Failure::new("interrupted")),
+        };
+        // It is empty, if it is there at all.
+        let _ = std::fs::remove_dir_all(dir);
+        outcome.map(say)
+    }
+
+    async fn restore_in(&self, dir: &Path) -> Result<String, Failure> {
+        use std::os::unix::fs::DirBuilderExt;
+        let (repository, plan) = self.wanted.plan().await?;
+        // Others may look into the directory for temporary files.
+        let created = std::fs::DirBuilder::new().mode(0o700).create(dir);
+        created.map_err(|why| Error::local(dir, why))?;
+        let seed = Seed::begin(dir).map_err(data_failure)?;
+        self.wanted.restore(&repository, &plan, &seed, true).await
+    }
+}
+
+/// What there is of one cluster.
+#[derive(Serialize)]
+struct Listing {
+    cluster: String,
+    backups: Vec<Listed>,
+    /// First and last log index of each range.
+    restorable: Vec<(u64, u64)>,
+}
+
+#[derive(Serialize)]
+struct Listed {
+    id: String,
+    time: String,
+    index: u64,
+    bytes: Option<u64>,
+    state: Check,
+}
+
+impl List {
+    pub async fn run(self) -> Result<(), Failure> {
+        let mut listings = Vec::new();
+        for repository in self.source.repositories().await? {
+            listings.push(Listing::of(&repository).await?);
+        }
+        say(match self.json {
+            true => serde_json::to_string_pretty(&listings).expect("plain structs") + "\n",
+            false => Vec::from_iter(listings.iter().map(Listing::text)).join("\n"),
+        });
+        Ok(())
+    }
+}
+
+impl Listing {
+    async fn of(repository: &Repository) -> Result<Self, Error> {
+        let mut backups = Vec::new();
+        for backup in repository.backups().await? {
+            let (bytes, state) = match repository.bytes_of(backup.id).await {
+                Err(Error::Damaged { .. }) => (None, Check::Damaged),
+                bytes => (Some(bytes?), backup.check),
+            };
+            let BackupId { time_ms, index, .. } = backup.id;
+            let (id, time) = (backup.id.to_string(), time_text(time_ms));
+            backups.push(Listed { id, time, index, bytes, state });
+        }
+        let ranges = repository.restorable().await?.into_iter().map(|range| range.into_inner());
+        Ok(Self { cluster: repository.cluster().into(), backups, restorable: ranges.collect() })
+    }
+
+    fn text(&self) -> String {
+        const COLUMNS: [(&str, Align); 5] = [
+            ("BACKUP", Align::Left),
+            ("TAKEN", Align::Left),
+            ("INDEX", Align::Right),
+            ("SIZE", Align::Right),
+            ("STATE", Align::Left),
+        ];
+        let row = |it: &Listed| {
+            let (size, state) = (table::known(it.bytes, table::size), format!("{:?}", it.state));
+            vec![it.id.clone(), it.time.clone(), it.index.to_string(), size, state.to_lowercase()]
+        };
+        let table = table::print(&COLUMNS, self.backups.iter().map(row).collect());
+        let range =
+            |(first, last): &(u64, u64)| format!(" log index {first} to {last} can be restored\n");
+        let ranges: String = self.restorable.iter().map(range).collect();
+        format!("cluster {}\n{table}{ranges}", self.cluster)
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        let failure = Failure::new(error.to_string());
+        match error {
+            Error::OutOfReach(_) | Error::Damaged { .. } => failure
+                .help("`talus backup list` shows what there is; choose by --backup and --to-index"),
+            _ => failure,
+        }
+    }
+}
+
+fn time_ms(text: &str) -> Result<u64, String> {
+    let time = humantime::parse_rfc3339_weak(text).map_err(|error| error.to_string())?;
+    Ok(time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64)
+}
+
+fn bytes(text: &str) -> Result<u64, String> {
+    let mut bytes = Bytes::default();
+    bytes.assign(text).map(|()| bytes.0)
+}

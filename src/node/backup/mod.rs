@@ -1,0 +1,187 @@
+//! Backups at a running node: who takes them, and when.
+//!
+//! Nothing of this is in the log. The location is the one place that says what there is, and what is due:
+//! every node looks there, the leader has a follower do what is due (`job`), and all see to it that the log is
+//! archived (`archiver`).
+//!
+//! Invariants
+//! * Location and key are settings of the node. No request can send data anywhere else.
+//! * Whatever fails here is a warning; the node serves on.
+
+mod archiver;
+pub(super) mod job;
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures::future::join_all;
+use raft::{NodeId, Status};
+
+use super::orders::{self, Order};
+use crate::admin::backup::{BackupView, Interval};
+use crate::admin::{Code, Done, Refusal};
+use crate::backup::{self, Job, Known, Location, Repository, Schedule, Task};
+use crate::cli::Failure;
+use crate::clock::{now, wall_clock_ms};
+use crate::config::Config;
+use crate::server::Server;
+use crate::telemetry::Sample;
+
+/// Between two looks at the location at most.
+const LOOK_PERIOD: Duration = Duration::from_secs(60);
+/// Between two jobs at most, while backups fail.
+const RETRY_PAUSE: Duration = Duration::from_secs(300);
+/// How long a member may take to say what it is doing.
+const ANSWER_MAX: Duration = Duration::from_secs(2);
+
+/// The location that the settings name, if they do.
+pub(super) fn location(config: &Config) -> Result<Option<Location>, Failure> {
+    let (text, key_file) = (&config.backup.location, &config.backup.key_file);
+    let key_file = (!key_file.is_empty()).then(|| Path::new(key_file));
+    let location = (!text.is_empty()).then(|| Location::new(text, key_file)).transpose();
+    location.map_err(|error| Failure::new(format!("no backups can be taken: {error}")))
+}
+
+/// Looks after backups for as long as the node runs.
+pub(super) fn start(server: &Arc<Server>, location: Option<Location>) {
+    job::remove_scratch(server, &server.replica.load());
+    let Some(location) = location else { return };
+    server.backups.location.get_or_init(|| location.clone());
+    tokio::spawn(archiver::run(Arc::clone(server), location.clone()));
+    tokio::spawn(keep_schedule(Arc::clone(server), location));
+}
+
+async fn keep_schedule(server: Arc<Server>, location: Location) {
+    let mut started: Option<Instant> = None;
+    loop {
+        let mut status = server.replica.load().consensus.watch();
+        let leads = status.borrow().is_leader();
+        let known = look(&server, &location).await.unwrap_or_default();
+        let every = known.schedule.map_or(Duration::MAX, |it| Duration::from_secs(it.every_s));
+        let due =
+            known.schedule.and_then(|it| it.due(known.newest(), known.archived, wall_clock_ms()));
+        let has_rested = started.is_none_or(|at| at.elapsed() >= every.min(RETRY_PAUSE));
+        // If a job is running, or nobody can do it now, the next look tells whether it is still due.
+        if let Some(task) = due.filter(|_| leads && has_rested)
+            && assign(&server, task).await.is_ok()
+        {
+            started = Some(now());
+        }
+        let has_changed = async {
+            // Consensus that has ended may be followed by another.
+            if status.wait_for(|it| it.is_leader() != leads).await.is_err() {
+                tokio::time::sleep(Duration::from_secs(5)).await;
+            }
+        };
+        tokio::select! {
+            () = tokio::time::sleep(LOOK_PERIOD.min(every / 4)) => {}
+            () = server.backups.changed.notified() => {}
+            () = has_changed => {}
+        }
+    }
+}
+
+/// Brings up to date what is known of the location.
+async fn look(server: &Server, location: &Location) -> backup::Result<Known> {
+    let repository = location.of(server.replica.load().identity.cluster());
+    let found = tokio::try_join!(location.schedule(), repository.backups(), repository.archived());
+    let mut known = server.backups.known.lock();
+    known.list_error = found.as_ref().err().cloned();
+    let (schedule, backups, archived) = found?;
+    (known.schedule, known.backups) = (schedule, Some(backups));
+    Ok(Known { archived, ..known.clone() })
+}
+
+/// Has the member begin a task that clients need least, unless a job is running.
+pub(super) async fn assign(server: &Arc<Server>, task: Task) -> Result<Job, Refusal> {
+    repository(server)?;
+    let (answers, status) = (ask_members(server).await, server.replica.load().consensus.status());
+    if let Some(job) = answers.iter().flat_map(|(_, job)| job).find(|job| job.is_running()) {
+        return Err(job::busy(job.node));
+    }
+    // The same one each time, if possible: a backup shares files only with one of the same node.
+    let chosen = answers.iter().map(|(id, _)| *id).min_by_key(|id| rank(&status, *id));
+    orders::give(server, chosen.unwrap_or(status.node), Order::Backup { task }).await
+}
+
+/// Replicas, followers, the leader; last learners that are still on their way to a vote.
+fn rank(status: &Status, id: NodeId) -> (bool, bool, bool, NodeId) {
+    let is_replica = status.members.get(&id).is_some_and(|node| node.replica);
+    let votes = status.voters.contains(&id);
+    (!is_replica && !votes, status.leader == Some(id), votes, id)
+}
+
+/// The jobs that members run, or ran last.
+pub(super) async fn jobs(server: &Arc<Server>) -> Vec<Job> {
+    ask_members(server).await.into_iter().filter_map(|(_, job)| job).collect()
+}
+
+/// The members that can take a backup, with their jobs.
+async fn ask_members(server: &Arc<Server>) -> Vec<(NodeId, Option<Job>)> {
+    let members = server.replica.load().consensus.status().members;
+    let ask = |id: NodeId| async move {
+        let answer = tokio::time::timeout(ANSWER_MAX, orders::give(server, id, Order::BackupJob));
+        Some((id, answer.await.ok()?.ok()?))
+    };
+    join_all(members.into_keys().map(ask)).await.into_iter().flatten().collect()
+}
+
+/// This node's job, if it can take a backup.
+pub(super) fn own_job(server: &Server) -> Result<Option<Job>, Refusal> {
+    repository(server).map(|_| server.backups.job())
+}
+
+/// How the backups of this cluster are.
+pub(super) async fn view(server: &Server) -> Result<BackupView, Refusal> {
+    let location = own_location(server)?;
+    let known = look(server, location).await?;
+    Ok(BackupView {
+        location: location.to_string(),
+        every_s: known.schedule.map(|schedule| schedule.every_s),
+        verified_ms: known.verified_ms(),
+        archived_index: known.archived.map(|span| span.last),
+    })
+}
+
+/// At the leader: sets the schedule. The others learn of it when they look next.
+pub(super) async fn set_schedule(server: &Server, interval: Interval) -> Result<Done, Refusal> {
+    let location = own_location(server)?;
+    let since_ms = wall_clock_ms();
+    let schedule = interval.every_s.map(|it| Schedule { every_s: it.get(), since_ms });
+    location.set_schedule(schedule).await?;
+    server.backups.changed.notify_one();
+    let message = view(server).await?.schedule();
+    Ok(Done { message, id: None, index: None })
+}
+
+fn own_location(server: &Server) -> Result<&Location, Refusal> {
+    let replica = server.replica.load();
+    super::backend::stay(&replica)?;
+    server.backups.location.get().ok_or_else(|| {
+        let text = format!("node {} has no location for backups", replica.identity.node);
+        Refusal::new(Code::Conflict, text).help("start all nodes with the same --backup-location")
+    })
+}
+
+fn repository(server: &Server) -> Result<Repository, Refusal> {
+    Ok(own_location(server)?.of(server.replica.load().identity.cluster()))
+}
+
+/// Numbers for `/metrics`; each from when it is known.
+pub(super) fn samples(server: &Server) -> Vec<Sample> {
+    let (known, now_ms) = (server.backups.known.lock().clone(), wall_clock_ms());
+    let age = |name, help, at: Option<u64>| {
+        Some(Sample::new(name, help, now_ms.saturating_sub(at?) as f64 / 1000.0))
+    };
+    let has_looked = known.backups.is_some() || known.list_error.is_some();
+    let verified = has_looked.then(|| known.verified_ms().unwrap_or(0));
+    let help = "Age of the last verified backup; time since 1970 if none is known";
+    let verified = age("backup_verified_age_seconds", help, verified);
+    let help = "What was applied here longer ago than this is archived";
+    let archive = age("backup_archive_age_seconds", help, known.archived.and(known.archived_ms));
+    let index = known.archived.map(|span| {
+        Sample::new("backup_archived_index", "Last log index that is archived", span.last as f64)
+    });
+    [verified, archive, index].into_iter().flatten().collect()
+}
