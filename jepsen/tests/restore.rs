@@ -1,0 +1,142 @@
+//! Everything is lost. After faults, all nodes and their disks go amid writes; what is restored from the backups
+//! is compared with what clients were told.
+//!
+//! It is no fault of a run, whose checkers rightly forbid what it does: it loses the last seconds.
+//! The variable TALUS names the server's binary.
+#![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
+
+#[path = "../../tests/missing/mod.rs"]
+mod missing;
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use jepsen::client::{Client, Trouble};
+use jepsen::cluster::http::Request;
+use jepsen::cluster::{Cluster, Disk, Mode, Options, Target, lacks};
+use jepsen::nemesis::{Fault, Partition, Until, Who, install};
+
+const NODES: u32 = 3;
+/// What is promised: writes that were acknowledged so long before are archived.
+const ARCHIVED_WITHIN: Duration = Duration::from_secs(10);
+/// Three of these are longer than that, so the promise is about some of the writes under faults.
+const FAULT: Duration = Duration::from_secs(4);
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// An addition to a set, of a number that no other has.
+struct Write {
+    number: i64,
+    /// Its log index and when that was told, unless the outcome is unknown.
+    acknowledged: Option<(i64, Instant)>,
+}
+
+fn add(cluster: &Cluster, node: u32, number: i64) -> Result<i64, Trouble> {
+    let mut client = Client::connect(cluster.redis(node))?;
+    client.read(&["CLIENT", "LASTINDEX", "ON"])?;
+    client.write(&["SADD", "set", &number.to_string()])?;
+    let index = client.read(&["CLIENT", "LASTINDEX"]).and_then(|reply| reply.integer());
+    index.map_err(|trouble| Trouble::Unknown(trouble.to_string()))
+}
+
+/// All writes through one node that were not refused.
+fn write(cluster: &Cluster, node: u32, stop: &AtomicBool) -> Vec<Write> {
+    let numbers = (i64::from(node) << 32..).take_while(|_| !stop.load(Ordering::Relaxed));
+    let written = numbers.filter_map(|number| {
+        std::thread::sleep(Duration::from_millis(20));
+        match add(cluster, node, number) {
+            Ok(index) => Some(Write { number, acknowledged: Some((index, Instant::now())) }),
+            Err(Trouble::Refused(_)) => None,
+            Err(_) => Some(Write { number, acknowledged: None }),
+        }
+    });
+    written.collect()
+}
+
+/// Returns all writes, and when everything was lost.
+fn write_until_all_is_lost(cluster: &Cluster) -> (Vec<Write>, Instant) {
+    let stop = &AtomicBool::new(false);
+    let faults =
+        [Fault::Failover, Fault::Partition(Partition::Halves(Who::Leader)), Fault::Failover];
+    std::thread::scope(|scope| {
+        let writers = (1..=NODES).map(|node| scope.spawn(move || write(cluster, node, stop)));
+        let writers = Vec::from_iter(writers);
+        let suffered = faults.iter().try_for_each(|fault| {
+            cluster.settle(Instant::now() + PATIENCE).map_err(|it| it.to_string())?;
+            let effect = install(fault, cluster).map_err(|it| it.to_string())?;
+            effect.last(&Until { end: Instant::now() + FAULT, stop })
+        });
+        let lost = Instant::now();
+        stop.store(true, Ordering::Relaxed);
+        (1..=NODES).for_each(|node| cluster.node(node).unwrap().wipe().unwrap());
+        suffered.unwrap();
+        (writers.into_iter().flat_map(|writer| writer.join().unwrap()).collect(), lost)
+    })
+}
+
+/// Founds a cluster with what these options restore. Returns the log index of that, and the set in it.
+fn restore(cluster: &Cluster, talus: &Path, backups: &Path, args: &[&str]) -> (i64, BTreeSet<i64>) {
+    // Only a node that has never run is started without --join.
+    let mut options = cluster.options().clone();
+    (options.nodes, options.settings) = (1, Vec::new());
+    options.dir = options.dir.join(format!("restored-{}", args.len()));
+    let mut command = Command::new(talus);
+    command.args(["backup", "restore"]).arg(backups).args(args).arg("--data-dir");
+    let output = command.arg(options.dir.join("n1/data")).output().unwrap();
+    let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert!(output.status.success(), "{said}");
+    let index = said.split("log index ").nth(1).unwrap().split(',').next().unwrap();
+    let members = Cluster::start(options).unwrap().command(1, &["SMEMBERS", "set"]).unwrap();
+    (index.parse().unwrap(), members.numbers().unwrap().into_iter().collect())
+}
+
+fn compare(writes: &[Write], (index, mut found): (i64, BTreeSet<i64>)) {
+    for Write { number, acknowledged } in writes {
+        let is_found = found.remove(number);
+        if let Some((at, _)) = acknowledged {
+            assert_eq!(is_found, *at <= index, "the write at log index {at}, restored to {index}");
+        }
+    }
+    assert_eq!(found, BTreeSet::new(), "these were refused, or never written");
+}
+
+#[test]
+fn what_was_acknowledged_up_to_an_index_is_restored_and_nothing_after_it() {
+    let lacking = lacks(Mode::Loopback);
+    let Some(talus) = std::env::var_os("TALUS").filter(|_| lacking.is_empty()) else {
+        return missing::skip(format!("a server that TALUS names, or {lacking:?}"));
+    };
+    let dir = tempfile::tempdir().unwrap();
+    let backups = dir.path().join("backups");
+    let options = Options {
+        nodes: NODES,
+        mode: Mode::Loopback,
+        target: Target::Talus(talus.clone().into()),
+        binaries: Vec::new(),
+        dir: dir.path().into(),
+        settings: vec![("backup.location".into(), backups.display().to_string())],
+        disk: Disk::Plain,
+        clock: false,
+        env: Vec::new(),
+    };
+    let cluster = Cluster::start(options).unwrap();
+    cluster.ask_any("/v1/backup/jobs", &Request::Post(None)).unwrap();
+    let deadline = Instant::now() + PATIENCE;
+    while cluster.ask_any("/v1/backup", &Request::Get).unwrap()["verified_ms"].is_null() {
+        assert!(Instant::now() < deadline, "no backup is taken");
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    let (writes, lost) = write_until_all_is_lost(&cluster);
+
+    let newest = restore(&cluster, talus.as_ref(), &backups, &[]);
+    let acknowledged = || writes.iter().filter_map(|write| write.acknowledged);
+    let promised = acknowledged().filter(|(_, at)| *at + ARCHIVED_WITHIN < lost).map(|it| it.0);
+    assert!(promised.max() <= Some(newest.0), "the archive ends at log index {}", newest.0);
+    let mut indexes = Vec::from_iter(acknowledged().map(|it| it.0).filter(|at| *at <= newest.0));
+    indexes.sort_unstable();
+    let middle = indexes[indexes.len() / 2].to_string();
+    compare(&writes, newest);
+    compare(&writes, restore(&cluster, talus.as_ref(), &backups, &["--to-index", &middle]));
+}
