@@ -260,7 +260,7 @@ pub fn endpoint(url: &str) -> Result<Endpoint, Failure> {
     Endpoint::parse(url).map_err(Failure::new)
 }
 
-fn size(text: &str) -> Result<u64, String> {
+pub(super) fn size(text: &str) -> Result<u64, String> {
     let mut size = Bytes(0);
     size.assign(text).map(|()| size.0)
 }

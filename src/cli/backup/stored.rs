@@ -10,10 +10,10 @@ use super::{PAUSE, progress_bar, show};
 use crate::backup::{
     BackupId, Check, Error, Location, Meter, Plan, Repository, Restored, Target, time_text,
 };
+use crate::cli::import::size;
 use crate::cli::table::{self, Align};
 use crate::cli::{Failure, data_failure, say};
 use crate::config::files::provide_store_files;
-use crate::config::value::{Bytes, Value};
 use crate::identity::Seed;
 
 // Where backups lie.
@@ -48,7 +48,7 @@ struct Wanted {
     #[arg(long)]
     before_flush: bool,
     /// Read no more than this per second, as in 50mb; 0 is no limit
-    #[arg(long, value_name = "SIZE", value_parser = bytes, default_value = "0")]
+    #[arg(long, value_name = "SIZE", value_parser = size, default_value = "0")]
     bytes_per_s: u64,
 }
 
@@ -272,9 +272,4 @@ impl From<Error> for Failure {
 fn time_ms(text: &str) -> Result<u64, String> {
     let time = humantime::parse_rfc3339_weak(text).map_err(|error| error.to_string())?;
     Ok(time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64)
-}
-
-fn bytes(text: &str) -> Result<u64, String> {
-    let mut bytes = Bytes::default();
-    bytes.assign(text).map(|()| bytes.0)
 }
