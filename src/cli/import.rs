@@ -271,7 +271,7 @@ fn shown(bar: ProgressBar, template: &str) -> ProgressBar {
     bar.with_style(style).with_finish(ProgressFinish::AndClear)
 }
 
-fn bar(doing: &'static str, bytes: u64) -> ProgressBar {
+pub(super) fn bar(doing: &'static str, bytes: u64) -> ProgressBar {
     let template = "{msg} {wide_bar} {bytes}/{total_bytes}, {eta} left";
     shown(ProgressBar::new(bytes), template).with_message(doing)
 }

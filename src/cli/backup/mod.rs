@@ -6,13 +6,13 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::ProgressBar;
 use serde_json::json;
 use ureq::http::Method;
 
 use super::client::Client;
 use super::cluster::Remote;
-use super::{Failure, say};
+use super::{Failure, import, say};
 use crate::admin::Done;
 use crate::admin::backup::{BackupView, Interval};
 use crate::backup::{Job, Phase};
@@ -80,7 +80,7 @@ impl Schedule {
 
 fn create(client: &Client) -> Result<(), Failure> {
     let mut job: Job = client.ask(Method::POST, "/v1/backup/jobs", None)?;
-    let bar = progress_bar();
+    let bar = import::bar("", 0);
     while job.is_running() {
         let doing = if job.phase == Phase::Writing { "writes" } else { "verifies" };
         bar.set_message(format!("node {} {doing}", job.node));
@@ -108,12 +108,6 @@ fn follow(client: &Client, job: &Job) -> Result<Job, Failure> {
     }
     let text = format!("node {} no longer tells of this backup", job.node);
     Err(Failure::new(text).help("`talus backup list` shows whether it was finished"))
-}
-
-/// On standard error, if that is a terminal; it is cleared when it is dropped.
-fn progress_bar() -> ProgressBar {
-    let style = ProgressStyle::with_template("{msg} {wide_bar} {bytes}/{total_bytes}");
-    ProgressBar::new(0).with_style(style.expect("a valid template"))
 }
 
 fn show(bar: &ProgressBar, (done, total): (u64, u64)) {

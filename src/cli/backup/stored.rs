@@ -6,11 +6,11 @@ use std::time::UNIX_EPOCH;
 use clap::Args;
 use serde::Serialize;
 
-use super::{PAUSE, progress_bar, show};
+use super::{PAUSE, show};
 use crate::backup::{
     BackupId, Check, Error, Location, Meter, Plan, Repository, Restored, Target, time_text,
 };
-use crate::cli::import::size;
+use crate::cli::import::{bar, size};
 use crate::cli::table::{self, Align};
 use crate::cli::{Failure, data_failure, say};
 use crate::config::files::provide_store_files;
@@ -122,9 +122,8 @@ impl Wanted {
     ) -> Result<String, Failure> {
         provide_store_files();
         let rate = self.bytes_per_s;
-        let (meter, bar) = (Meter::new(move || rate), progress_bar());
+        let (meter, bar) = (Meter::new(move || rate), bar("the backup", 0));
         let restored = async {
-            bar.set_message("the backup");
             let fetched = from.fetch(plan.backup, &seed.store_dir(), 0, &meter).await;
             if marks
                 && matches!(fetched, Ok(_) | Err(Error::Damaged { .. }))
