@@ -68,7 +68,7 @@ pub use errors::{Error, Result};
 pub use events::{Event, events};
 pub use hints::{Category, Group, Hints};
 pub use key_specs::{KeyFlags, KeySpec, Keys};
-pub use keys::Migration;
+pub use keys::{Migration, export};
 pub(crate) use keys::{follow, rdb};
 pub use lookups::{likely_key, lookups};
 pub use modules::Module;

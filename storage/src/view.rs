@@ -23,7 +23,7 @@ use crate::calls::Calls;
 use crate::collections::{Pages, whole_page};
 use crate::core::{Core, Published};
 use crate::error::Result;
-use crate::header::{Entry, Header};
+use crate::header::{Entry, Header, Kind};
 use crate::layout::{Home, RowKey, end_of};
 use crate::limits::Limits;
 use crate::ordered::Ordered;
@@ -265,6 +265,21 @@ impl<'a> View<'a> {
     /// Keys with a deadline in the database, counted in the same way.
     pub fn deadline_count(&self) -> u64 {
         self.root().space(self.db()).map_or(0, |space| space.deadlines)
+    }
+
+    /// Keys of one kind in the database, counted in the same way.
+    pub fn count_of(&self, kind: Kind) -> u64 {
+        self.root().space(self.db()).map_or(0, |space| space.kinds[kind as usize])
+    }
+
+    /// Hashes in the database whose fields have deadlines, counted in the same way.
+    pub fn field_deadline_count(&self) -> u64 {
+        self.root().space(self.db()).map_or(0, |space| space.field_deadlines)
+    }
+
+    /// The record that was committed last in this state.
+    pub fn applied(&self) -> Option<Bytes> {
+        self.layers().1.applied.clone()
     }
 
     /// Fetches what is going to be looked up, if this is a view of a transaction: see [`Txn::read_ahead`].

@@ -11,6 +11,7 @@ mod dump;
 mod evict;
 mod exists;
 mod expire;
+pub mod export;
 mod flush;
 pub(crate) mod follow;
 mod iterate;

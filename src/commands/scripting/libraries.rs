@@ -67,6 +67,11 @@ pub fn source(view: &View<'_>, digest: &Digest) -> Result<Bytes> {
     content(view, &source_row(digest))
 }
 
+/// The sources of all libraries.
+pub fn sources(view: &View<'_>) -> Result<Vec<Bytes>> {
+    all(view)?.iter().map(|library| source(view, &library.digest)).collect()
+}
+
 fn content(view: &View<'_>, row: &[u8]) -> Result<Bytes> {
     let ((), content) = rows::get(view, row)?.ok_or_else(|| rows::damaged(row))?;
     Ok(content)

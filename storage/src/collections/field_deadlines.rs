@@ -54,6 +54,24 @@ impl<'v> Hash<'v> {
         Ok(self.by_deadline().score(field)?.map(|deadline| deadline as Millis))
     }
 
+    /// Calls `f` with every field, its value and its deadline, until it breaks.
+    pub fn for_each_with_deadline(
+        &self,
+        mut f: impl FnMut(Bytes, Bytes, Option<Millis>) -> ControlFlow<()>,
+    ) -> Result<()> {
+        let (has_any, mut outcome) = (self.deadline_count() > 0, Ok(()));
+        self.for_each(0..self.len(), |field, value| {
+            match if has_any { self.deadline(&field) } else { Ok(None) } {
+                Ok(deadline) => f(field, value, deadline),
+                Err(error) => {
+                    outcome = Err(error);
+                    ControlFlow::Break(())
+                }
+            }
+        })?;
+        outcome
+    }
+
     /// How many fields have a deadline.
     pub fn deadline_count(&self) -> u64 {
         self.by_deadline().len() - self.expired

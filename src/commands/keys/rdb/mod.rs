@@ -24,21 +24,25 @@ mod module;
 mod output;
 mod part;
 mod reader;
+mod save;
 mod scanner;
 mod stream;
 #[cfg(test)]
 mod tests;
+mod value;
 mod ziplist;
 mod zipmap;
 
 use input::{Input, array, byte, take};
 pub use libraries::{dump_libraries, restore_libraries};
-pub(super) use module::write as write_module;
 pub(super) use output::Output;
+pub use output::Sink;
 pub use part::{ELEMENT_WEIGHT, Key, PART_WEIGHT, Part, Record};
 pub use reader::{is_rdb, read_file};
-pub(super) use stream::write as write_stream;
+pub use save::Target;
+pub(super) use save::{save, stream_payload};
 use stream::{StreamValue, Version};
+pub(super) use value::payload;
 
 /// Of Valkey 9, the highest number in use.
 const VERSION_MAX: u16 = 80;

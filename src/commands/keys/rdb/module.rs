@@ -3,7 +3,7 @@
 use storage::View;
 
 use super::input::{ELEMENT_STEPS, Input};
-use super::{MODULE, Output, Value, score};
+use super::{Output, Value, score};
 use crate::commands::modules::{Dumped, ModuleType};
 use crate::commands::{Result, bloom, count_min, json};
 
@@ -33,8 +33,7 @@ pub fn describe(id: u64) -> String {
     format!("the type {} (version {})", String::from_iter((0..9).rev().map(letter)), id & 0x3ff)
 }
 
-pub fn write(of: &ModuleType, view: &View<'_>, key: &[u8]) -> Result<Output> {
-    let mut output = Output::new(MODULE);
+pub fn write(of: &ModuleType, view: &View<'_>, key: &[u8], output: &mut Output<'_>) -> Result<()> {
     output.length(id(of));
     for part in (of.dump)(view, key)? {
         match part {
@@ -53,7 +52,7 @@ pub fn write(of: &ModuleType, view: &View<'_>, key: &[u8]) -> Result<Output> {
         }
     }
     output.length(END);
-    Ok(output)
+    Ok(())
 }
 
 pub(super) fn read(input: &mut Input<'_>) -> Option<Value> {

@@ -18,7 +18,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use resp::number;
-use storage::{Group, Millis, StreamFacts, StreamId, StreamMut};
+use storage::{Consumer, Group, Millis, Pending, StreamFacts, StreamId, StreamMut};
 
 use super::input::{Input, array};
 use super::listpack::{self, Listpack};
@@ -34,6 +34,8 @@ const HEAD: usize = 3;
 /// A node that is written ends when it has so many entries, or bytes.
 const NODE_ENTRIES: i64 = 100;
 const NODE_BYTES: usize = 4096;
+/// So many pending entries are held at a time, unless all that is written is.
+const PENDING_AT_ONCE: u64 = 1000;
 
 /// The versions in which streams were ever written.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -267,18 +269,7 @@ impl Node {
 
 /// Writes a stream.
 pub fn write(stream: &storage::Stream<'_>, output: &mut Output) -> Result<()> {
-    let mut nodes: Vec<Node> = Vec::new();
-    stream.for_each(0..stream.len(), |id, fields| {
-        let fields: Vec<_> = fields.collect();
-        let names: Vec<_> = fields.iter().step_by(2).cloned().collect();
-        if nodes.last().is_none_or(Node::is_full) {
-            nodes.push(Node::new(id, names.clone()));
-        }
-        nodes.iter_mut().last().into_iter().for_each(|node| node.add(id, &names, &fields));
-        ControlFlow::Continue(())
-    })?;
-    output.length(nodes.len() as u64);
-    nodes.iter().for_each(|node| node.write(output));
+    output.counted(|output| write_nodes(stream, output))?;
     output.length(stream.len());
     let StreamFacts { last_id, max_deleted_id, added } = stream.facts();
     for StreamId { ms, seq } in [last_id, stream.first_id()?.unwrap_or_default(), max_deleted_id] {
@@ -291,25 +282,59 @@ pub fn write(stream: &storage::Stream<'_>, output: &mut Output) -> Result<()> {
     groups.iter().try_for_each(|group| write_group(stream, group, output))
 }
 
+/// Returns how many they are.
+fn write_nodes(stream: &storage::Stream<'_>, output: &mut Output<'_>) -> Result<u64> {
+    let (mut open, mut nodes) = (None::<Node>, 0);
+    stream.for_each(0..stream.len(), |id, fields| {
+        let fields: Vec<_> = fields.collect();
+        let names: Vec<_> = fields.iter().step_by(2).cloned().collect();
+        open.take_if(|node| node.is_full()).inspect(|node| node.write(output));
+        nodes += u64::from(open.is_none());
+        open.get_or_insert_with(|| Node::new(id, names.clone())).add(id, &names, &fields);
+        output.flow()
+    })?;
+    open.inspect(|node| node.write(output));
+    Ok(nodes)
+}
+
 fn write_group(stream: &storage::Stream<'_>, group: &Group, output: &mut Output) -> Result<()> {
     output.string(&group.name);
     let read = group.entries_read.unwrap_or(u64::MAX);
     [group.last_id.ms, group.last_id.seq, read].into_iter().for_each(|it| output.length(it));
-    let pending = stream.pending(group, None, StreamId::MIN, u64::MAX)?;
-    output.length(pending.len() as u64);
-    for pending in &pending {
-        output.raw(&pending.id.bytes());
+    write_pending(stream, group, None, output, |pending, output| {
         output.millis(pending.delivered);
         output.length(pending.deliveries);
-    }
+    })?;
     let consumers = stream.consumers(group)?;
     output.length(consumers.len() as u64);
     for consumer in &consumers {
         output.string(&consumer.name);
         output.millis(consumer.seen);
-        let own = stream.pending(group, Some(consumer), StreamId::MIN, u64::MAX)?;
-        output.length(own.len() as u64);
-        own.iter().for_each(|pending| output.raw(&pending.id.bytes()));
+        write_pending(stream, group, Some(consumer), output, |_, _| ())?;
     }
     Ok(())
+}
+
+/// How many entries a group or a consumer has yet to acknowledge, then the id and `more` of each.
+fn write_pending(
+    stream: &storage::Stream<'_>,
+    group: &Group,
+    consumer: Option<&Consumer>,
+    output: &mut Output<'_>,
+    more: fn(&Pending, &mut Output<'_>),
+) -> Result<()> {
+    let at_once = if output.is_streamed() { PENDING_AT_ONCE } else { u64::MAX };
+    let mut some = stream.pending(group, consumer, StreamId::MIN, at_once)?;
+    let is_all = |some: &[Pending]| (some.len() as u64) < at_once;
+    let count = some.len() as u64;
+    output.length(if is_all(&some) { count } else { stream.pending_count(group, consumer)? });
+    loop {
+        for pending in &some {
+            output.raw(&pending.id.bytes());
+            more(pending, output);
+        }
+        let next = some.last().and_then(|last| last.id.next()).filter(|_| !is_all(&some));
+        let (Some(next), ControlFlow::Continue(())) = (next, output.flow()) else { return Ok(()) };
+        some = stream.pending(group, consumer, next, at_once)?;
+    }
 }
