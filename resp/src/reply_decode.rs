@@ -104,7 +104,8 @@ impl ReplyDecoder {
 
 /// Decodes replies that follow one another, to the last byte.
 pub fn decode_replies(bytes: &Bytes) -> Result<Vec<Reply>, ProtocolError> {
-    let mut decoder = ReplyDecoder::default();
+    // What is held already is not too long.
+    let mut decoder = ReplyDecoder::new(REPLY_BYTES_MAX.max(bytes.len()));
     let (mut rest, mut replies) = (bytes.clone(), Vec::new());
     while !rest.is_empty() {
         let length = decoder.find(&rest)?.ok_or(ProtocolError::Reply)?;

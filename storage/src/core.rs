@@ -28,6 +28,7 @@ use crate::dead::DeadValues;
 use crate::drain::Signal;
 use crate::error::{Error, Fault, Result};
 use crate::filter::Filter;
+use crate::layout::BACKLOG_TAG;
 use crate::options::{Options, Shared};
 use crate::overlay::Overlay;
 use crate::rocks::{Looked, Rocks};
@@ -224,7 +225,10 @@ impl Core {
     /// Makes the cache agree with what a drain has written.
     pub fn settle(&self, column: Column, row_hash: u64, row: &Row) {
         debug_assert_eq!(row_hash, hash(row.key()));
-        self.cache.put(Owner::new(self.id, column), row_hash, row);
+        // All that is written passes through the backlog, and would push out what is read.
+        if column != Column::System || row.key()[0] != BACKLOG_TAG {
+            self.cache.put(Owner::new(self.id, column), row_hash, row);
+        }
     }
 
     /// Remembers a fault: from now on nothing is committed.

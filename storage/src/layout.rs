@@ -30,6 +30,9 @@ pub(crate) const EXPIRY_TAG: u8 = b'e';
 /// Tag of the rows that name large values which nothing refers to any more.
 pub(crate) const DEAD_TAG: u8 = b'd';
 
+/// Tag of the records of the backlog.
+pub(crate) const BACKLOG_TAG: u8 = b'b';
+
 /// Tag of the rows the keyspace keeps for itself.
 pub(crate) const KEYSPACE_TAG: u8 = b'k';
 
@@ -109,6 +112,11 @@ impl RowKey {
     /// The row that lists a key under its deadline.
     pub fn expiry(deadline: u64, meta: &[u8]) -> Self {
         Self::from_parts([&[EXPIRY_TAG], &deadline.to_be_bytes(), meta])
+    }
+
+    /// The row of a record of the backlog.
+    pub fn backlog(number: u64) -> Self {
+        Self::from_parts([&[BACKLOG_TAG], &number.to_be_bytes()])
     }
 
     /// A row of the keyspace's own.

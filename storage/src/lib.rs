@@ -25,6 +25,7 @@
 //! README.md describes the bytes on disk.
 
 mod ahead;
+mod backlog;
 mod blob;
 mod cache;
 mod calls;
@@ -35,6 +36,7 @@ mod core;
 mod dead;
 mod digest;
 mod drain;
+mod effects;
 mod error;
 mod expiry;
 mod fetch;
@@ -67,6 +69,7 @@ mod usage;
 mod view;
 
 pub use ahead::Lookup;
+pub use backlog::{After, Backlog, Record};
 pub use blob::Blob;
 pub use cache::CacheStats;
 pub use calls::Calls;
@@ -76,6 +79,7 @@ pub use collections::{
     SortedSetMut, Stream, StreamFacts, StreamId, StreamMut,
 };
 pub use digest::{Digest, Digester};
+pub use effects::{Effect, ExpiredField};
 pub use error::{Error, Fault, Result};
 pub use header::{Encoding, FieldDeadlines, Header, Kind};
 pub use limits::{Limit, Limits};

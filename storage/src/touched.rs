@@ -9,6 +9,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use crate::calls::Calls;
+use crate::effects::Effects;
 use crate::header::{Header, Kind};
 
 /// The event by which a key is removed whose time has come.
@@ -17,7 +18,7 @@ pub const EXPIRED: &str = "expired";
 /// What a transaction changed.
 #[derive(Debug, Default, Clone)]
 pub struct Touched {
-    changes: Vec<Change>,
+    pub(crate) changes: Vec<Change>,
     /// Their keys, one behind the other.
     keys: Vec<u8>,
     /// The event that is going on.
@@ -34,6 +35,7 @@ pub struct Touched {
     pub messages: Vec<Message>,
     /// What they have called.
     pub calls: Calls,
+    pub(crate) effects: Effects,
 }
 
 /// A message for subscribers, which is sent only if its transaction is committed.
@@ -63,6 +65,8 @@ pub struct Change {
     pub after: Option<Kind>,
     /// See [`Header::size`]; 0 if it is not there.
     pub size: u64,
+    /// The same before.
+    pub size_before: u64,
     /// Whether it has got a deadline, or another one.
     pub has_new_deadline: bool,
 }
@@ -75,12 +79,22 @@ pub(crate) struct Mark {
     emptied: usize,
     messages: usize,
     buried: u64,
+    effects: usize,
+    expired_fields: usize,
 }
 
 impl Touched {
     /// Each change with its key, in order.
     pub fn changes(&self) -> impl ExactSizeIterator<Item = (&[u8], &Change)> {
-        self.changes.iter().map(|change| (&self.keys[change.key.clone()], change))
+        self.changes_from(0)
+    }
+
+    /// The same but for the first ones.
+    pub(crate) fn changes_from(
+        &self,
+        first: usize,
+    ) -> impl ExactSizeIterator<Item = (&[u8], &Change)> {
+        self.changes[first..].iter().map(|change| (&self.keys[change.key.clone()], change))
     }
 
     /// Database and name of the key of each change.
@@ -105,9 +119,9 @@ impl Touched {
         let is_own = self.changes.len() > self.begun;
         let is_same =
             |last: &mut Change| is_own && last.db == db && &self.keys[last.key.clone()] == key;
-        let (key, before) = match self.changes.pop_if(is_same) {
-            Some(last) => (last.key, last.before),
-            None => (self.keep(key), old.map(|old| old.kind)),
+        let (key, before, size_before) = match self.changes.pop_if(is_same) {
+            Some(last) => (last.key, last.before, last.size_before),
+            None => (self.keep(key), old.map(|old| old.kind), old.map_or(0, |old| old.size)),
         };
         let [was, is] = [old, new].map(|header| header.and_then(|header| header.deadline));
         self.changes.push(Change {
@@ -118,6 +132,7 @@ impl Touched {
             before,
             after: new.map(|new| new.kind),
             size: new.map_or(0, |new| new.size),
+            size_before,
             has_new_deadline: is.is_some() && is != was,
         });
     }
@@ -137,6 +152,8 @@ impl Touched {
             emptied: self.emptied.len(),
             messages: self.messages.len(),
             buried: self.buried,
+            effects: self.effects.list.len(),
+            expired_fields: self.effects.expired_fields.len(),
         }
     }
 
@@ -148,5 +165,8 @@ impl Touched {
         self.messages.truncate(mark.messages);
         self.buried = mark.buried;
         self.begun = mark.changes;
+        self.effects.list.truncate(mark.effects);
+        self.effects.changes_seen = mark.changes;
+        self.effects.expired_fields.truncate(mark.expired_fields);
     }
 }

@@ -316,7 +316,7 @@ impl View<'_> {
 /// collection without elements is no key any more.
 pub(crate) struct Open<'t, 's> {
     pub txn: &'t mut Txn<'s>,
-    found: Found,
+    pub found: Found,
     kind: Kind,
     now: Collection,
     has_changed: bool,

@@ -21,8 +21,10 @@ use super::hash::{Hash, HashMut};
 use super::sorted_set::{SortedSet, by_member, key_of};
 use super::tree::{Leaf, Pages};
 use crate::Millis;
+use crate::effects::ExpiredField;
 use crate::error::Result;
 use crate::header::{Encoding, FieldDeadlines};
+use crate::layout::key_in;
 
 /// Where fields that have expired lie between the others: of each, how many others are before it. In order.
 pub(super) struct Gaps(Vec<u64>);
@@ -158,6 +160,7 @@ impl HashMut<'_, '_> {
         for (field, _) in hash.deadlines_in(0..count)? {
             let place = self.0.now().find_name(self.0.pages(), &field)?;
             self.0.replace(place, None)?;
+            self.note_expired(&field);
         }
         self.0.change_deadlines(|fields| fields.remove_members(0..count))?;
         self.note_deadlines()?;
@@ -166,7 +169,19 @@ impl HashMut<'_, '_> {
 
     /// Makes place for what is to be written under a name.
     pub(super) fn remove_if_expired(&mut self, field: &[u8]) -> Result<()> {
-        if self.has_expired(field)? { self.take_out(field).map(drop) } else { Ok(()) }
+        if self.has_expired(field)? {
+            self.take_out(field)?;
+            self.note_expired(field);
+        }
+        Ok(())
+    }
+
+    fn note_expired(&mut self, field: &[u8]) {
+        let (found, effects) = (&self.0.found, &mut self.0.txn.state.touched.effects);
+        if effects.are_recorded {
+            let [key, field] = [key_in(found.meta.bytes()), field].map(Bytes::copy_from_slice);
+            effects.expired_fields.push(ExpiredField { db: found.db, key, field });
+        }
     }
 
     pub(super) fn has_expired(&self, field: &[u8]) -> Result<bool> {
