@@ -3,6 +3,7 @@
 mod login;
 mod mailbox;
 mod position;
+mod redis_replica;
 mod tracking;
 
 use std::collections::BTreeMap;
@@ -25,6 +26,7 @@ use crate::commands::{self, Command};
 pub use login::Login;
 pub use mailbox::Mailbox;
 pub use position::Position;
+pub use redis_replica::RedisReplica;
 pub use tracking::TrackingMode;
 
 /// What others may know of a connection.
@@ -58,6 +60,8 @@ pub struct Client {
     pub tracking: TrackingMode,
     /// Where its writes are in the log.
     pub position: Position,
+    /// REPLCONF and PSYNC.
+    pub redis_replica: Mutex<RedisReplica>,
     killed: AtomicBool,
     /// It was killed, or has begun to expect pushes.
     changed: Notify,
@@ -96,6 +100,7 @@ impl Client {
             expects_pushes: AtomicBool::new(false),
             tracking: TrackingMode::default(),
             position: Position::default(),
+            redis_replica: Mutex::default(),
             killed: AtomicBool::new(false),
             changed: Notify::new(),
         }
@@ -179,6 +184,11 @@ impl Client {
     /// Whether it has.
     pub fn is_monitor(&self) -> bool {
         self.monitor.load(Ordering::Relaxed)
+    }
+
+    /// Whether it has asked for SYNC or PSYNC.
+    pub fn is_redis_replica(&self) -> bool {
+        self.redis_replica.lock().heard.is_some()
     }
 
     /// Takes note of its protocol.
@@ -305,6 +315,7 @@ impl Client {
     fn flags(&self) -> String {
         let all = [
             ('O', self.is_monitor()),
+            ('S', self.is_redis_replica()),
             ('P', self.is_subscriber()),
             ('x', self.queued.load(Ordering::Relaxed) > 0),
             ('b', self.is_blocked()),

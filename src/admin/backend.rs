@@ -7,7 +7,10 @@ use super::migration;
 use super::preflight::Preflight;
 use super::refusal::Refusal;
 use crate::backup::Job;
+use crate::commands::effects::{Page, Watch};
+use crate::commands::export::Format;
 use crate::config::live::Shown;
+use crate::server::Export;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use std::ops::{Not, Range};
@@ -45,6 +48,10 @@ pub trait AdminBackend: Send + Sync + 'static {
     fn backup_jobs(&self) -> Answer<'_, Vec<Job>>;
     /// Sets how often one is taken.
     fn schedule_backups(&self, interval: Interval) -> Answer<'_, Done>;
+    /// Begins an export of all data.
+    fn export(&self, reader: Reader, format: Format) -> Answer<'_, Export>;
+    /// The next page of the change feed.
+    fn changes(&self, reader: Reader, watch: Watch) -> Answer<'_, Page>;
     /// All metrics in the text format of Prometheus.
     fn metrics(&self) -> String;
     /// The configuration of this node.
@@ -55,7 +62,19 @@ pub trait AdminBackend: Send + Sync + 'static {
     fn migrate(&self, order: migration::Order) -> Answer<'_, Done>;
 }
 
+/// Who asks for data. What they may see is for the backend to say.
+#[derive(Clone)]
+pub enum Reader {
+    /// Who has the token, and so all rights.
+    Operator,
+    /// Who says to be a user.
+    User(Login),
+    /// Who says nothing, and is at this address of this machine, where there is no token.
+    Local(std::net::SocketAddr),
+}
+
 /// Who somebody says they are.
+#[derive(Clone)]
 pub struct Login {
     /// Where they are.
     pub address: std::net::SocketAddr,

@@ -1,7 +1,7 @@
 //! What every request passes before its handler: time, origin, token or user.
 
 use super::Limits;
-use super::backend::{AdminBackend, Login, Right};
+use super::backend::{AdminBackend, Login, Reader, Right};
 use super::listener::Peer;
 use super::refusal::{Code, Refusal};
 use crate::config::address::host_and_port;
@@ -51,22 +51,47 @@ pub async fn authorized(
     request: Request,
     next: Next,
 ) -> Result<Response, Refusal> {
-    let sent = request.headers().get(header::AUTHORIZATION).map(|value| value.as_bytes());
-    let sent = |scheme: &[u8]| sent?.strip_prefix(scheme);
-    let is_admitted = match limits.token.as_bytes() {
-        [] => is_local(address, &request),
-        token => sent(b"Bearer ").is_some_and(|sent| equal(sent, token)),
+    let is_admitted = match limits.token.is_empty() {
+        true => is_local(address, &request),
+        false => has_token(&limits, &request),
     };
     if !is_admitted {
-        let login = sent(b"Basic ").and_then(|sent| login(address, sent)).ok_or_else(|| {
-            Refusal::new(Code::Unauthorized, "the token is missing or wrong").help(
-                "send `Authorization: Bearer …` with the value of admin.token, or a user and \
-                 password (Basic)",
-            )
-        })?;
+        let login = login(address, &request).ok_or_else(unauthorized)?;
         backend.admit(login, right_to(&request)).await?;
     }
     Ok(next.run(request).await)
+}
+
+/// Tells a handler who asks for data.
+pub async fn reader(
+    State(limits): State<Limits>,
+    ConnectInfo(Peer(address)): ConnectInfo<Peer>,
+    mut request: Request,
+    next: Next,
+) -> Result<Response, Refusal> {
+    let reader = match login(address, &request) {
+        Some(login) => Reader::User(login),
+        None if limits.token.is_empty() && is_local(address, &request) => Reader::Local(address),
+        None if !limits.token.is_empty() && has_token(&limits, &request) => Reader::Operator,
+        None => return Err(unauthorized()),
+    };
+    request.extensions_mut().insert(reader);
+    Ok(next.run(request).await)
+}
+
+fn unauthorized() -> Refusal {
+    Refusal::new(Code::Unauthorized, "the token is missing or wrong").help(
+        "send `Authorization: Bearer …` with the value of admin.token, or a user and password (Basic)",
+    )
+}
+
+/// What `Authorization` has behind the name of a scheme.
+fn sent<'r>(request: &'r Request, scheme: &[u8]) -> Option<&'r [u8]> {
+    request.headers().get(header::AUTHORIZATION)?.as_bytes().strip_prefix(scheme)
+}
+
+fn has_token(limits: &Limits, request: &Request) -> bool {
+    sent(request, b"Bearer ").is_some_and(|sent| equal(sent, limits.token.as_bytes()))
 }
 
 /// A page from elsewhere can point its own name at this machine, and is then of the same origin. So
@@ -80,8 +105,8 @@ fn is_local(address: SocketAddr, request: &Request) -> bool {
     address.ip().to_canonical().is_loopback() && host.is_none_or(names_own)
 }
 
-fn login(address: SocketAddr, encoded: &[u8]) -> Option<Login> {
-    let text = BASE64_STANDARD.decode(encoded).ok()?;
+fn login(address: SocketAddr, request: &Request) -> Option<Login> {
+    let text = BASE64_STANDARD.decode(sent(request, b"Basic ")?).ok()?;
     let (user, password) = text.split_at(text.iter().position(|byte| *byte == b':')?);
     Some(Login { address, user: user.to_vec(), password: password[1..].to_vec() })
 }

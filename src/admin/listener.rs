@@ -24,7 +24,7 @@ pub struct Limited {
 }
 
 impl Limited {
-    /// At most `connections_max` at a time, each closed when nothing was read for `idle_max`.
+    /// At most `connections_max` at a time, each closed when nothing was read or written for `idle_max`.
     pub fn new(
         listener: TcpListener,
         tls: Option<Arc<Tls>>,
@@ -83,6 +83,12 @@ pub struct Connection {
     _place: OwnedSemaphorePermit,
 }
 
+impl Connection {
+    fn note_use(&mut self) {
+        self.idle.as_mut().reset(Instant::now() + self.idle_max);
+    }
+}
+
 impl AsyncRead for Connection {
     fn poll_read(
         mut self: Pin<&mut Self>,
@@ -90,8 +96,7 @@ impl AsyncRead for Connection {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         if let Poll::Ready(read) = Pin::new(&mut self.stream).poll_read(context, buffer) {
-            let deadline = Instant::now() + self.idle_max;
-            self.idle.as_mut().reset(deadline);
+            self.note_use();
             return Poll::Ready(read);
         }
         ready!(self.idle.as_mut().poll(context));
@@ -105,7 +110,12 @@ impl AsyncWrite for Connection {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(context, bytes)
+        if let Poll::Ready(written) = Pin::new(&mut self.stream).poll_write(context, bytes) {
+            self.note_use();
+            return Poll::Ready(written);
+        }
+        ready!(self.idle.as_mut().poll(context));
+        Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -1,4 +1,4 @@
-//! Administration over HTTP: health, metrics, membership.
+//! Administration over HTTP: health, metrics, membership, exports and changes.
 //!
 //! `backend` says what a node can be asked, `routes` under which path, `gates` who may ask.
 //! Nothing here decides anything about the cluster: that is the backend's.
@@ -12,6 +12,7 @@
 
 pub mod backend;
 pub mod backup;
+pub mod data;
 mod gates;
 mod listener;
 pub mod migration;
@@ -65,8 +66,10 @@ pub fn router(backend: Arc<dyn AdminBackend>, limits: &Limits) -> Router {
     let guarded = routes::guarded()
         .route_layer(from_fn_with_state((limits.clone(), backend.clone()), gates::authorized))
         .route_layer(from_fn(gates::same_origin));
+    let data = data::routes(limits).route_layer(from_fn_with_state(limits.clone(), gates::reader));
     routes::open()
         .merge(guarded)
+        .merge(data)
         .fallback(gates::unknown)
         .method_not_allowed_fallback(gates::wrong_method)
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))

@@ -42,6 +42,8 @@ pub enum Code {
     NoLeader,
     /// The node that is asked is no member any more.
     Removed,
+    /// The changes that are asked for are not kept.
+    NotKept,
     /// It took too long; it may still happen.
     Timeout,
     /// The node cannot do it.
@@ -58,7 +60,7 @@ impl Code {
             Code::NotFound => StatusCode::NOT_FOUND,
             Code::WouldBreak | Code::Conflict => StatusCode::CONFLICT,
             Code::NotLeader => StatusCode::MISDIRECTED_REQUEST,
-            Code::Removed => StatusCode::GONE,
+            Code::Removed | Code::NotKept => StatusCode::GONE,
             Code::NoLeader => StatusCode::SERVICE_UNAVAILABLE,
             Code::Timeout => StatusCode::GATEWAY_TIMEOUT,
             Code::Fault => StatusCode::INTERNAL_SERVER_ERROR,

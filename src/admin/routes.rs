@@ -93,6 +93,8 @@ pub fn guarded() -> Router<Arc<dyn AdminBackend>> {
         migration::start_migration,
         migration::cut_over,
         migration::abort_migration,
+        super::data::export,
+        super::data::changes,
     )
 )]
 pub struct Description;

@@ -2,8 +2,11 @@
 
 use super::backend::*;
 use super::*;
+use crate::commands::effects::{Page, Watch};
+use crate::commands::export::Format;
 use crate::config::Live;
 use crate::config::live::Shown;
+use crate::server::Export;
 use futures::FutureExt;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -129,6 +132,14 @@ impl AdminBackend for Fake {
 
     fn schedule_backups(&self, _: backup::Interval) -> Answer<'_, Done> {
         self.snapshot()
+    }
+
+    fn export(&self, _: Reader, _: Format) -> Answer<'_, Export> {
+        async { Err(Refusal::new(Code::NoLeader, "no data")) }.boxed()
+    }
+
+    fn changes(&self, _: Reader, _: Watch) -> Answer<'_, Page> {
+        async { Err(Refusal::new(Code::NotKept, "no changes")) }.boxed()
     }
 
     fn metrics(&self) -> String {
@@ -322,6 +333,8 @@ async fn without_a_token_others_than_this_machine_need_a_user_with_the_right() {
         (there, "db", "Basic YW5uOmE=", "GET", "/v1/cluster", 401),
         (there, "db", "", "GET", "/health/ready", 200),
         (there, "db", ANN, "GET", "/metrics", 200),
+        (there, "localhost", "Bearer ", "GET", "/v1/export?format=rdb", 401),
+        (here, "evil.example:1", "", "GET", "/v1/changes", 401),
         (there, "db", ANN, "GET", "/v1/config", 403),
         (there, "db", ANN, "GET", "/v1/migration", 403),
         (there, "db", ANN, "GET", "/v1/digest", 403),
@@ -378,7 +391,7 @@ async fn every_path_is_described() {
     let (_, description) = server.ask("GET /api/openapi.json", "").await;
     let paths = description["paths"].as_object().expect("paths");
     let verbs: usize = paths.values().filter_map(Value::as_object).map(serde_json::Map::len).sum();
-    assert_eq!((paths.len(), verbs), (24, 27));
+    assert_eq!((paths.len(), verbs), (26, 29));
     for path in paths.keys() {
         let path = path.replace("{id}", "3");
         let statuses = [

@@ -5,10 +5,13 @@ use crate::admin::{Code, Refusal};
 use rustls::pki_types::CertificateDer;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use std::io::{self, Read};
+use std::sync::mpsc;
 use std::time::Duration;
-use ureq::Agent;
-use ureq::http::{Method, Request};
+use ureq::http::request::Builder;
+use ureq::http::{HeaderMap, Method, Request, Response};
 use ureq::tls::{Certificate, TlsConfig};
+use ureq::{Agent, Body};
 
 /// Speaks to the first of several addresses that can be reached.
 #[derive(Clone)]
@@ -50,10 +53,37 @@ impl Client {
         body: Option<Value>,
     ) -> Result<T, Failure> {
         let body = body.map_or_else(String::new, |body| body.to_string());
+        self.ask_first(|url| {
+            let (status, text) = self.send(&method, &format!("{url}{path}"), &body)?;
+            Ok(read(url, status, &text))
+        })
+    }
+
+    /// Begins to fetch an answer that may take any time, as long as it keeps coming.
+    pub fn download(&self, path: &str) -> Result<Download, Failure> {
+        self.ask_first(|url| {
+            let request = self.request(&Method::GET, &format!("{url}{path}")).body(())?;
+            let request = self.agent.configure_request(request).timeout_global(None).build();
+            let (agent, (tell, told)) = (self.agent.clone(), mpsc::sync_channel(1));
+            std::thread::spawn(move || drop(tell.send(agent.run(request))));
+            let late = |_| ureq::Error::Timeout(ureq::Timeout::RecvResponse);
+            let mut response = told.recv_timeout(self.timeout).map_err(late)??;
+            Ok(match response.status().as_u16() {
+                200 => Ok(Download::of(response, self.timeout)),
+                status => Err(refusal(url, status, &response.body_mut().read_to_string()?)),
+            })
+        })
+    }
+
+    /// What comes of asking the first address that can be reached.
+    fn ask_first<T>(
+        &self,
+        ask: impl Fn(&str) -> Result<Result<T, Failure>, ureq::Error>,
+    ) -> Result<T, Failure> {
         let mut failure = Failure::new("no --url to ask");
         for url in &self.urls {
-            match self.send(&method, &format!("{url}{path}"), &body) {
-                Ok((status, text)) => return read(url, status, &text),
+            match ask(url) {
+                Ok(answer) => return answer,
                 // Only who was never reached may be followed by another: the request must not
                 // be carried out twice.
                 Err(error) if is_unreached(&error) => failure = unreachable(url, &error),
@@ -63,11 +93,16 @@ impl Client {
         Err(failure.not_asked())
     }
 
-    fn send(&self, method: &Method, url: &str, body: &str) -> Result<(u16, String), ureq::Error> {
-        let mut request = Request::builder().method(method).uri(url);
-        if let Some(authorization) = &self.authorization {
-            request = request.header("Authorization", authorization);
+    fn request(&self, method: &Method, url: &str) -> Builder {
+        let request = Request::builder().method(method).uri(url);
+        match &self.authorization {
+            Some(authorization) => request.header("Authorization", authorization),
+            None => request,
         }
+    }
+
+    fn send(&self, method: &Method, url: &str, body: &str) -> Result<(u16, String), ureq::Error> {
+        let mut request = self.request(method, url);
         if !body.is_empty() {
             request = request.header("Content-Type", "application/json");
         }
@@ -76,6 +111,37 @@ impl Client {
             false => self.agent.run(request.body(())?)?,
         };
         Ok((response.status().as_u16(), response.body_mut().read_to_string()?))
+    }
+}
+
+/// A long answer. A thread of its own reads it, since the agent can limit only the time for all of it.
+pub struct Download {
+    headers: HeaderMap,
+    /// The last one is empty, or an error.
+    pieces: mpsc::Receiver<io::Result<Vec<u8>>>,
+    silence_max: Duration,
+}
+
+impl Download {
+    fn of(response: Response<Body>, silence_max: Duration) -> Self {
+        let ((head, body), (tell, pieces)) = (response.into_parts(), mpsc::sync_channel(4));
+        std::thread::spawn(move || {
+            let (mut body, mut buffer) = (body.into_reader(), vec![0; resp::PIECE_BYTES]);
+            while tell.send(body.read(&mut buffer).map(|len| buffer[..len].to_vec())).is_ok() {}
+        });
+        Self { headers: head.headers, pieces, silence_max }
+    }
+
+    /// The value of a header; empty if there is none.
+    pub fn header(&self, name: &str) -> String {
+        self.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default().into()
+    }
+
+    /// None at the end.
+    pub fn next_piece(&self) -> io::Result<Option<Vec<u8>>> {
+        let silent = |_| io::Error::other("the node sends no more");
+        let piece = self.pieces.recv_timeout(self.silence_max).map_err(silent)??;
+        Ok(Some(piece).filter(|piece| !piece.is_empty()))
     }
 }
 
@@ -117,17 +183,21 @@ fn unreachable(url: &str, error: &ureq::Error) -> Failure {
 }
 
 fn read<T: DeserializeOwned>(url: &str, status: u16, text: &str) -> Result<T, Failure> {
-    if status == 200 {
-        return serde_json::from_str(text).map_err(|_| not_talus(url, status));
+    match status {
+        200 => serde_json::from_str(text).map_err(|_| not_talus(url, status)),
+        _ => Err(refusal(url, status, text)),
     }
-    let refusal: Refusal = serde_json::from_str(text).map_err(|_| not_talus(url, status))?;
-    Err(match refusal.code {
+}
+
+fn refusal(url: &str, status: u16, text: &str) -> Failure {
+    match serde_json::from_str::<Refusal>(text) {
         // What the node advises is for those who speak HTTP themselves.
-        Code::Unauthorized => {
+        Ok(refusal) if refusal.code == Code::Unauthorized => {
             refusal.help("give --token-file, or --user and --password-file").into()
         }
-        _ => refusal.into(),
-    })
+        Ok(refusal) => refusal.into(),
+        Err(_) => not_talus(url, status),
+    }
 }
 
 fn not_talus(url: &str, status: u16) -> Failure {

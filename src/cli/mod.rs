@@ -11,6 +11,7 @@ mod client;
 mod cluster;
 mod configuration;
 mod doctor;
+mod export;
 mod failure;
 mod flags;
 mod import;
@@ -63,6 +64,8 @@ enum Verb {
     Import(import::Import),
     /// Move here from a Redis or a Valkey that goes on serving meanwhile
     Migrate(migrate::Migrate),
+    /// Write all data at one log index as RDB, JSON or requests
+    Export(export::Export),
     /// Check and show settings
     #[command(subcommand)]
     Config(configuration::Configuration),
@@ -101,6 +104,7 @@ impl Verb {
             Verb::Doctor(doctor) => Ok(doctor.run()),
             Verb::Import(import) => import.run(),
             Verb::Migrate(migrate) => migrate.run(),
+            Verb::Export(export) => export.run().map(|()| ExitCode::SUCCESS),
             Verb::Config(configuration) => configuration.run().map(|()| ExitCode::SUCCESS),
             Verb::Tls(tls) => tls.run().map(|()| ExitCode::SUCCESS),
             Verb::Version { json } => {

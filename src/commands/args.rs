@@ -39,6 +39,11 @@ impl<'a> Args<'a> {
         self.command
     }
 
+    /// All words, whether they have been read or not.
+    pub fn request(&self) -> &'a [Bytes] {
+        self.request
+    }
+
     /// What it may cost to round those that are scores or coordinates, of which a request may have any number.
     pub fn rounding_steps(&self) -> u64 {
         if !matches!(self.command.group, Group::SortedSet | Group::Geo) {

@@ -31,6 +31,7 @@ mod cluster;
 mod command;
 mod connection;
 mod count_min;
+pub mod effects;
 mod elements;
 mod errors;
 mod events;
@@ -119,6 +120,9 @@ fn run_args(txn: &mut Txn<'_>, args: &mut Args<'_>) -> Result<Reply> {
     // Also where a command went on after it had been told.
     txn.steps().check()?;
     let reply = reply?;
+    if txn.records_effects() && command.is_write() {
+        effects::record(txn, args, &reply)?;
+    }
     // It is held until all of its entry is applied, on every replica.
     txn.steps().spend(reply.held_bytes() as u64)?;
     Ok(reply)

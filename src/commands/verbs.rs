@@ -295,6 +295,12 @@ pub enum AdminVerb {
     Pika(super::PikaVerb),
     /// The cluster's id and its members with their addresses, as JSON.
     TalusMembers,
+    /// The change feed.
+    Changes(super::effects::Watch),
+    /// What a replica of Redis tells of itself.
+    ReplConf(Vec<ReplicaOption>),
+    /// Feed such a replica, for as long as the connection lasts.
+    Sync(SyncFrom),
 }
 
 impl AdminVerb {
@@ -309,6 +315,33 @@ impl AdminVerb {
             other => other,
         }
     }
+}
+
+/// `REPLCONF`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReplicaOption {
+    /// Where it serves clients.
+    Port(u16),
+    /// It need not know the length of the data beforehand.
+    TakesEndMark,
+    /// It wants the data, and no changes.
+    WantsRdbOnly,
+    /// It reads Valkey's form of RDB.
+    IsValkey,
+}
+
+/// What a replica of Redis has already.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum SyncFrom {
+    /// SYNC: nothing, and it knows no offsets.
+    Start,
+    /// PSYNC.
+    Offset {
+        /// Of which stream; `?` is none.
+        id: Bytes,
+        /// So many bytes.
+        offset: Option<u64>,
+    },
 }
 
 /// What concerns a connection and the log.

@@ -412,6 +412,9 @@ settings! {
         /// Size of a file that is given up when others have filled the disk, so that the node can still
         /// start and delete; 0 is none.
         disk_reserve_bytes: Bytes = "256mb" .of_disk(8);
+        /// A file to which SAVE and BGSAVE also write all data as RDB, outside of the data directory;
+        /// empty is none. Nothing ever reads it: it is for scripts that expect Redis's dump.rdb.
+        rdb_file: String = "";
         /// For caches: while all databases together have more keys than this, the leader deletes
         /// some for good, by `eviction_policy`. 0 is never. Set both alike on all nodes.
         evict_above_keys: u64 = "0" .live();

@@ -35,6 +35,7 @@ use resp::{Protocol, Reply, ReplyError};
 use storage::{Options, PREFETCHED_MAX, Restrictions, Shared, Store, Txn, View};
 
 use crate::commands::acl::{Caller, Users};
+use crate::commands::effects::Recorder;
 use crate::commands::{self, SESSIONS_LEVEL, attempt, follow, restrictions};
 use budget::{Budget, Hurry};
 pub use observer::{Attempt, Observer};
@@ -79,6 +80,9 @@ pub struct Keyspace {
     attempts: Vec<Attempt>,
     /// Their users, as far as those are restricted.
     callers: Vec<(Origin, Arc<Caller>)>,
+    /// As the committed state has it, so that no entry has to look.
+    has_backlog: bool,
+    recorder: Recorder,
 }
 
 /// Where the stores of a shard live, and how they are opened.
@@ -206,6 +210,7 @@ impl Keyspace {
         let sessions = Sessions::load(&store)?;
         let users = Arc::new(users::load(&store)?);
         let is_following = follow::is_on(&store.view(0, 0)).map_err(fault)?;
+        let has_backlog = store.view(0, 0).has_backlog().map_err(fault)?;
         let current = Arc::new(ArcSwap::new(store));
         Ok(Self {
             current,
@@ -217,6 +222,8 @@ impl Keyspace {
             observer: None,
             attempts: Vec::new(),
             callers: Vec::new(),
+            has_backlog,
+            recorder: Recorder::default(),
         })
     }
 
@@ -245,6 +252,8 @@ impl Keyspace {
         let mut outcomes = Vec::with_capacity(entries.len());
         self.attempts.clear();
         self.callers.clear();
+        self.recorder = Recorder::default();
+        txn.record_effects(self.has_backlog);
         let users_version = self.users.version;
         for entry in entries {
             match self.apply_entry(&mut txn, entry, hurry) {
@@ -260,6 +269,7 @@ impl Keyspace {
                 break;
             }
         }
+        self.has_backlog = txn.records_effects();
         let touched = store.commit(txn, records(outcomes.len())).map_err(fault)?;
         if let Some(observer) = &self.observer {
             if self.users.version != users_version {
@@ -299,6 +309,9 @@ impl Keyspace {
             items_before += batch.items.len() as u64;
         }
         self.decoder.recycle(decoded);
+        if txn.records_effects() {
+            std::mem::take(&mut self.recorder).end_entry(txn).map_err(fault)?;
+        }
         Ok((outcome, budget.spent()))
     }
 
@@ -352,6 +365,9 @@ impl Keyspace {
             let (reply, index) = self.apply_once(txn, item, budget)?;
             if item.user == users::SERVER {
                 self.heed_migration(txn)?;
+            }
+            if txn.records_effects() {
+                self.recorder.end_item(txn);
             }
             if let Some(origin) = batch.origin.filter(|_| item.waiter != 0) {
                 let changes = first_change..txn.touched().changes().len();
@@ -560,6 +576,7 @@ impl StateMachine for Keyspace {
         self.sessions = Sessions::load(&store)?;
         self.users = Arc::new(users::load(&store)?);
         self.is_following = follow::is_on(&store.view(0, 0)).map_err(fault)?;
+        self.has_backlog = store.view(0, 0).has_backlog().map_err(fault)?;
         self.observer.iter().for_each(|observer| observer.users_changed(Arc::clone(&self.users)));
         // Readers may hold the old store a moment longer; RocksDB needs its files until it is closed.
         self.current.swap(store).discard();

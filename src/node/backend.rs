@@ -16,8 +16,10 @@ use storage::SLOTS;
 
 use super::orders::{self, Order};
 use super::service::ask_digest;
-use super::{backup, changes, recovery, verify};
-use crate::admin::backend::{Answer, Load, Login, MemberView, Right, Role, State, open_members};
+use super::{backup, changes, data, recovery, verify};
+use crate::admin::backend::{
+    Answer, Load, Login, MemberView, Reader, Right, Role, State, open_members,
+};
 use crate::admin::backup::{BackupView, Interval};
 use crate::admin::refusal::Code;
 use crate::admin::{
@@ -25,10 +27,12 @@ use crate::admin::{
 };
 use crate::backup::{Job, Task};
 use crate::clock::wall_clock_ms;
+use crate::commands::effects::{Page, Watch};
+use crate::commands::export::Format;
 use crate::commands::feature_level;
 use crate::config::live::Shown;
 use crate::identity::Marks;
-use crate::server::{Allocator, Replica, Server};
+use crate::server::{Allocator, Export, Replica, Server};
 
 /// What a node says about itself to another.
 #[derive(Debug, Clone, Serialize, Deserialize, Default)]
@@ -240,6 +244,14 @@ impl AdminBackend for Backend {
 
     fn schedule_backups(&self, interval: Interval) -> Answer<'_, Done> {
         Box::pin(orders::ask_leader(&self.server, Order::ScheduleBackups { interval }))
+    }
+
+    fn export(&self, reader: Reader, format: Format) -> Answer<'_, Export> {
+        Box::pin(data::export(&self.server, reader, format))
+    }
+
+    fn changes(&self, reader: Reader, watch: Watch) -> Answer<'_, Page> {
+        Box::pin(data::changes(&self.server, reader, watch))
     }
 
     fn metrics(&self) -> String {

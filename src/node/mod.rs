@@ -10,6 +10,7 @@ mod backend;
 mod backup;
 mod changes;
 mod control;
+mod data;
 mod disk;
 mod drain;
 mod events;

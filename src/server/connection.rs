@@ -15,7 +15,7 @@ use super::limits::{FREE_BYTES, RUN_BYTES_MAX, RUN_COMMANDS_MAX, WRITE_BYTES};
 use super::pace::Pace;
 use super::socket::Socket;
 use super::wire::Wire;
-use super::{Client, Server, admin, monitor, no_room, now, reads};
+use super::{Client, Server, admin, monitor, no_room, now, reads, redis_replicas};
 use crate::commands::{self, AdminVerb, Command};
 use crate::session::{Ending, Plan, Query, Session, bytes_of};
 use crate::threads::Place;
@@ -26,7 +26,7 @@ pub struct Connection {
     pub(super) client: Arc<Client>,
     pub(super) wire: Wire,
     pub(super) session: Session,
-    decoder: Decoder,
+    pub(super) decoder: Decoder,
     run: Run,
     pace: Pace,
     closing: bool,
@@ -267,6 +267,7 @@ impl Connection {
                 Some(waited) => *begun += waited,
                 None => finished.ending = Ending::Rejected,
             }
+            redis_replicas::reword_refusal(finished.command, &mut plan);
         }
         let is_heard = self.session.takes_reply();
         if is_heard != self.wire.is_heard || protocol != self.session.protocol() {
@@ -370,6 +371,11 @@ impl Connection {
                 let reply = self.watch(keys).await;
                 self.reply(&reply);
             }
+            Plan::Admin(AdminVerb::Sync(from)) => {
+                self.flush().await?;
+                self.closing = true;
+                Box::pin(self.feed_replica(&from)).await?;
+            }
             Plan::Admin(verb) => {
                 self.flush().await?;
                 let reply = Box::pin(self.ask_node(verb)).await?;
@@ -380,7 +386,10 @@ impl Connection {
     }
 
     async fn ask_node(&mut self, verb: AdminVerb) -> io::Result<Reply> {
-        let blocks = matches!(verb, AdminVerb::Wait { .. } | AdminVerb::WaitAof { .. });
+        let blocks = matches!(
+            verb,
+            AdminVerb::Wait { .. } | AdminVerb::WaitAof { .. } | AdminVerb::Changes(_)
+        );
         let mut reply = pin!(admin::carry_out(&self.server, &self.client, verb));
         match futures::poll!(&mut reply) {
             Poll::Ready(reply) => Ok(reply),

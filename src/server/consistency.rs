@@ -103,10 +103,14 @@ pub async fn carry_out(
 
 /// Stands for all that can have been read here: the cluster's id and an index of its log.
 fn token(replica: &Replica) -> Reply {
-    let record = replica.current.load().applied();
-    let index = record.as_ref().map_or(Ok(0), raft::applied_index);
-    let index = index.unwrap_or_else(|fault| crate::fault::fatal(&fault));
+    let index = applied_index(replica.current.load().applied());
     Reply::bulk(format!("{}-{index}", replica.consensus.cluster()))
+}
+
+/// The log index of the state that has this applied record.
+pub(super) fn applied_index(record: Option<Bytes>) -> u64 {
+    let index = record.as_ref().map_or(Ok(0), raft::applied_index);
+    index.unwrap_or_else(|fault| crate::fault::fatal(&fault))
 }
 
 fn index_in(replica: &Replica, token: &Bytes) -> Result<u64, ReplyError> {

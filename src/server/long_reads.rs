@@ -21,7 +21,7 @@ use crate::commands;
 use crate::config::Consistency;
 
 /// Pieces of a reply that are ready while the client takes one and another one is made.
-const PIECES_WAITING_MAX: usize = 2;
+pub const PIECES_WAITING_MAX: usize = 2;
 
 /// Where the reply goes.
 pub struct Outlet<'a> {
@@ -29,7 +29,17 @@ pub struct Outlet<'a> {
     turn: &'a mut Turn,
 }
 
-impl Outlet<'_> {
+impl<'a> Outlet<'a> {
+    /// One whose pieces go to a channel.
+    pub fn new(pieces: mpsc::Sender<BytesMut>, turn: &'a mut Turn) -> Self {
+        Self { pieces, turn }
+    }
+
+    /// Gives bytes as they are; breaks if nobody takes them.
+    pub fn send(&mut self, piece: &[u8]) -> ControlFlow<()> {
+        self.hand_over(piece.into(), 0)
+    }
+
     /// Writes a reply while `give` gives it, unless it is an error.
     ///
     /// # Errors
@@ -68,16 +78,17 @@ impl Outlet<'_> {
 /// # Errors
 /// When the connection broke, or replies were not taken. The inner error is the reply, of which nothing
 /// was written.
-pub async fn relay(
+pub async fn relay<T: Send + 'static>(
     server: &Arc<Server>,
     replica: &Replica,
     consistency: Consistency,
     what: &str,
     wire: &mut Wire,
-    give: impl FnOnce(&mut View<'_>, &mut Outlet<'_>) -> Result<(), ReplyError> + Send + 'static,
-) -> io::Result<Result<(), ReplyError>> {
+    give: impl FnOnce(&mut View<'_>, &mut Outlet<'_>) -> Result<T, ReplyError> + Send + 'static,
+) -> io::Result<Result<T, ReplyError>> {
     let (pieces, made) = mpsc::channel(PIECES_WAITING_MAX);
-    let give = move |view: &mut View<'_>, turn: &mut Turn| give(view, &mut Outlet { pieces, turn });
+    let give =
+        move |view: &mut View<'_>, turn: &mut Turn| give(view, &mut Outlet::new(pieces, turn));
     let given = async { Ok(on_snapshot(server, replica, consistency, what, give).await) };
     let (given, ()) = tokio::try_join!(given, wire.relay(made))?;
     Ok(given)

@@ -10,6 +10,7 @@ use super::keys::MEMORY_USAGE;
 use super::verbs::AdminVerb;
 use super::{Args, Arity, Result};
 
+mod backlog;
 mod config;
 mod debug;
 mod latency;
@@ -71,6 +72,8 @@ static MODULE: &[Command] = &Command::family(
 static TALUS: &[Command] = &Command::family(
     Group::Server,
     [
+        backlog::BACKLOG,
+        backlog::CHANGES,
         Command::local::<Help>("talus|help", exactly(2)).any_time().docs(
             "7.2.0",
             "O(1)",
@@ -146,7 +149,7 @@ static NODE: &[Command] = &Command::family(
         Command::container("talus", TALUS).docs(
             "7.2.0",
             "Depends on subcommand.",
-            "What nodes ask each other.",
+            "What only Talus has.",
             "",
         ),
         Command::write::<Limits>("talus.limits", at_least(3), key_specs::NO_KEYS).internal().docs(
@@ -183,12 +186,13 @@ static WAITS: &[Command] = &Command::family(
 );
 
 /// The tables of this family.
-pub(super) static TABLES: [&[Command]; 6] = [
+pub(super) static TABLES: [&[Command]; 7] = [
     NODE,
     WAITS,
     super::keys::SERVER_TABLE,
     persistence::TABLE,
     replication::TABLE,
+    backlog::TABLE,
     super::acl::TABLE,
 ];
 

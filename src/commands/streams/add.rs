@@ -15,7 +15,7 @@ pub(super) struct XAdd {
     creates: bool,
     trim: Option<Trim>,
     id: NewId,
-    fields: Vec<Bytes>,
+    pub fields: Vec<Bytes>,
 }
 
 impl Parse for XAdd {

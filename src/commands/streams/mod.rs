@@ -4,6 +4,7 @@ mod ack;
 mod add;
 mod claim;
 mod del;
+pub(super) mod effects;
 mod group;
 mod groups;
 mod ids;

@@ -33,7 +33,7 @@ fn every_row_is_found_by_its_name_in_any_case() {
 #[test]
 fn writes_have_keys_or_concern_whole_databases() {
     for row in every_row().filter(|row| row.is_write() && row.keys.is_empty()) {
-        let whole = ["flushall", "flushdb", "swapdb"];
+        let whole = ["flushall", "flushdb", "swapdb", "talus|backlog"];
         let has_no_keys = whole.contains(&row.name) || row.is_internal();
         assert!(has_no_keys || row.group == Group::Scripting, "{}", row.name);
     }

@@ -17,7 +17,7 @@ use raft::Committed;
 use resp::Reply;
 use storage::Store;
 
-use crate::commands::{by_id, names};
+use crate::commands::{MIGRATION_LEVEL, by_id, names};
 use crate::keyspace::{BatchOutcome, Outcome};
 use crate::requests::{CURSOR, Times, keys, requests};
 
@@ -48,6 +48,8 @@ pub struct Draft {
     seed: u64,
     /// What a request may cost; 0: any amount.
     steps_max: u64,
+    /// The feature level to which it rises, if any.
+    level: u32,
     /// None: an entry that consensus writes for itself.
     batches: Option<Vec<DraftBatch>>,
 }
@@ -110,6 +112,15 @@ pub fn log(max: usize) -> impl Strategy<Value = Vec<Draft>> {
     drafts(item(request), sending, max).prop_map(with_budgets)
 }
 
+/// The same after an entry that switches on a backlog, which is soon full.
+pub fn log_with_backlog(max: usize) -> impl Strategy<Value = Vec<Draft>> {
+    let requests = vec![Request(["TALUS", "BACKLOG", "2000"].map(Bytes::from).into())];
+    let items = vec![DraftItem { db: 0, transaction: None, requests }];
+    let batches = Some(vec![DraftBatch { sending: None, items }]);
+    let first = Draft { step: 0, seed: 1, steps_max: 0, level: MIGRATION_LEVEL, batches };
+    log(max).prop_map(move |rest| [vec![first.clone()], rest].concat())
+}
+
 /// A log that is mostly about the sessions.
 pub fn log_of_sessions(max: usize) -> impl Strategy<Value = Vec<Draft>> {
     let requests = ["INCR a", "APPEND d tag;", "SETRANGE c 70000 x", "GET c", "INCR b", "GET b"]
@@ -133,7 +144,7 @@ fn drafts(
     // The clock of the next leader may be behind.
     let step = prop_oneof![5 => -5..60_i64, 1 => 300..1500_i64];
     let drafted = (step, any::<u64>(), batches);
-    let draft = |(step, seed, batches)| Draft { step, seed, steps_max: 0, batches };
+    let draft = |(step, seed, batches)| Draft { step, seed, steps_max: 0, level: 0, batches };
     vec(drafted.prop_map(draft), 1..max)
 }
 
@@ -216,7 +227,8 @@ impl Author {
         let command = draft.batches.as_ref().map(|batches| {
             let batches = batches.iter().map(|batch| self.batch(batch, store)).collect();
             let (now_ms, seed, steps_max) = (self.now, draft.seed, draft.steps_max);
-            let entry = Entry { now_ms, seed, batches, steps_max, ..Entry::default() };
+            let entry =
+                Entry { now_ms, seed, batches, steps_max, level: draft.level, ..Entry::default() };
             Bytes::from(entry.encode_to_vec())
         });
         Committed { index: self.index, term: 1, command }

@@ -14,7 +14,7 @@ mod sessions;
 use proptest::prelude::*;
 
 use super::Keyspace;
-use log::{log, log_of_sessions};
+use log::{log, log_of_sessions, log_with_backlog};
 use raft::StateMachine;
 use replica::{History, Replica, decode_applied, directory, events};
 use sessions::Sessions;
@@ -31,7 +31,7 @@ proptest! {
 
     #[test]
     fn batchings_drains_and_crashes_do_not_show(
-        drafts in log(50),
+        drafts in prop_oneof![log(50), log_with_backlog(50)],
         events in events(),
     ) {
         let history = History::write(&drafts, |_, _| ());
@@ -40,7 +40,7 @@ proptest! {
 
     #[test]
     fn an_installed_checkpoint_goes_on_alike(
-        drafts in log(50),
+        drafts in prop_oneof![log(50), log_with_backlog(50)],
         (before, during, own) in (0..30_usize, 0..5_usize, 0..30_usize),
         events in events(),
     ) {

@@ -64,6 +64,7 @@ impl Need {
             | Verb::MemoryMallocStats
             | Verb::MemoryStats
             | Verb::Position(_)
+            | Verb::ReplConf(_)
             | Verb::Role
             | Verb::Sentinel(_)
             | Verb::SlowlogLen

@@ -11,6 +11,30 @@ use crate::server::{Client, Server, reads};
 use crate::session::Gatekeeper;
 
 impl Server {
+    /// A client for somebody who is to read data: as the user whose name and password are given, or without any as a
+    /// new connection is. It may make a request, by the latest users.
+    ///
+    /// # Errors
+    /// What a Redis client would hear.
+    pub async fn log_in(
+        &self,
+        address: SocketAddr,
+        login: Option<[&[u8]; 2]>,
+        request: &[Bytes],
+    ) -> Result<Client, ReplyError> {
+        let client = Client::passing(address);
+        if let Some(login @ [name, _]) = login {
+            self.vouch(address, login, request, true).await?;
+            client.login.begin(self.users().get(name).cloned().ok_or(ReplyError::WrongPass)?);
+        } else {
+            reads::barrier(&self.replica.load_full()).await?;
+            if self.requires_password() {
+                return Err(ReplyError::WrongPass);
+            }
+        }
+        self.recheck(&client, request).map(|_| client)
+    }
+
     /// Whether somebody at `address` knows a user's password, and that user may make a request. The users
     /// that this node knows will do without a quorum, unless it `needs_latest`.
     ///

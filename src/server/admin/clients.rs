@@ -24,9 +24,15 @@ pub fn list(server: &Server, kind: Option<ClientType>, ids: &[u64]) -> Reply {
     Reply::text(text)
 }
 
-/// Members speak to each other elsewhere, so every connection here is an application's.
+/// Members speak to each other elsewhere.
 fn kind_of(client: &Client) -> ClientType {
-    if client.is_subscriber() { ClientType::PubSub } else { ClientType::Normal }
+    if client.is_redis_replica() {
+        ClientType::Replica
+    } else if client.is_subscriber() {
+        ClientType::PubSub
+    } else {
+        ClientType::Normal
+    }
 }
 
 /// CLIENT KILL.

@@ -37,9 +37,9 @@ mod wait;
 
 use std::sync::Arc;
 
-use resp::Reply;
+use resp::{Reply, ReplyError};
 
-use super::{Client, Server, consistency, monitor, tracking};
+use super::{Client, Server, consistency, feed, monitor, redis_replicas, tracking};
 use crate::commands::verbs::AdminVerb;
 use crate::session::{Door, Gatekeeper};
 
@@ -91,6 +91,10 @@ pub async fn carry_out(server: &Arc<Server>, client: &Arc<Client>, verb: AdminVe
         Verb::Cluster(verb) => cluster::cluster(server, verb).await,
         Verb::Sentinel(verb) => sentinel::sentinel(server, verb).await.into(),
         Verb::TalusMembers => members::members(server),
+        Verb::Changes(watch) => feed::changes(server, client, watch).await,
+        Verb::ReplConf(options) => redis_replicas::configure(client, &options),
+        // Outside of a transaction it takes over its connection.
+        Verb::Sync(_) => Reply::Error(ReplyError::NotInMulti),
         Verb::Publish { sharded, channel, message } => {
             pubsub::publish(server, sharded, channel, message)
         }

@@ -1,7 +1,8 @@
 //! SAVE, BGSAVE, BGREWRITEAOF, LASTSAVE and SHUTDOWN.
 //!
 //! A write is on disk before it is answered, so nothing is lost by never saving. To save is to
-//! take a snapshot: it shortens the log and what a restart or a new member has to read.
+//! take a snapshot: it shortens the log and what a restart or a new member has to read. A copy of all data
+//! may not fit on the disk, so it is written only where `storage.rdb_file` asks for it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -11,7 +12,7 @@ use resp::{Reply, ReplyError};
 
 use super::time::unix_seconds;
 use crate::commands::verbs::Shutdown;
-use crate::server::{self, Server};
+use crate::server::{self, Server, export};
 
 /// The snapshots that clients asked for.
 #[derive(Debug)]
@@ -157,6 +158,7 @@ async fn take_snapshot(server: &Arc<Server>) -> Result<(), ReplyError> {
         let consensus = server.replica.load().consensus.clone();
         let taken = consensus.snapshot(SNAPSHOT_TIME_MAX).await.map(drop);
         let taken = taken.map_err(|error| refusal(&error.to_string()));
+        let taken = if taken.is_ok() { export::save_rdb_file(&server).await } else { taken };
         if taken.is_ok() {
             server.saves.changes.store(changes, Ordering::Relaxed);
         }

@@ -91,7 +91,8 @@ fn what_is_written_is_read() {
     let long = vec![b'x'; 70_000];
     let strings: [&[u8]; 10] =
         [b"", b"a", b"0", b"-1", b"127", b"300", b"-70000", b"2147483648", &long[..100], &long];
-    let mut output = Output::new(LIST);
+    let mut output = Output::default();
+    output.raw(&[LIST]);
     output.length(strings.len() as u64);
     strings.iter().for_each(|string| output.string(string));
     let expected = strings.map(Bytes::copy_from_slice).to_vec();

@@ -1,14 +1,54 @@
 //! `# Replication`: the shard in the words of masters and slaves.
 //!
-//! Offsets are log indexes. The leader is the master; followers and learners are slaves.
+//! Offsets are log indexes. The leader is the master; followers and learners are slaves. Replicas of Redis count
+//! bytes of the backlog instead, and have lines of their own: clients send reads to whoever is listed as a slave.
+
+use std::sync::Arc;
 
 use super::{Facts, Field, field};
+use crate::server::Client;
 use crate::server::admin::place::{Link, Member, Place};
+use crate::server::redis_replicas::stream_id;
 
 pub(super) fn fields(facts: &Facts<'_>) -> Vec<Field> {
     let mut fields = lines(&facts.place);
-    fields.push(field("repl_backlog_size", facts.server.config.now().raft.log_keep_bytes.0));
+    fields.extend(backlog(facts));
+    let mut replicas = facts.server.clients.all();
+    replicas.retain(|client| client.is_redis_replica());
+    fields.push(field("connected_redis_replicas", replicas.len()));
+    fields.extend(replicas.iter().enumerate().map(redis_replica));
     fields
+}
+
+fn backlog(facts: &Facts<'_>) -> [Field; 7] {
+    let backlog = facts.replica.current.load().backlog();
+    let backlog = backlog.unwrap_or_else(|fault| crate::fault::fatal(&fault));
+    let id =
+        backlog.as_ref().map_or_else(|| "0".repeat(40), |it| stream_id(&facts.place.cluster, it));
+    let is_on = u64::from(backlog.is_some());
+    let size =
+        backlog.as_ref().map_or(facts.server.config.now().raft.log_keep_bytes.0, |it| it.bytes_max);
+    let backlog = backlog.unwrap_or_default();
+    [
+        field("repl_backlog_active", is_on),
+        field("repl_backlog_size", size),
+        field("repl_backlog_first_byte_offset", backlog.offsets.start + is_on),
+        field("repl_backlog_histlen", backlog.offsets.end - backlog.offsets.start),
+        field("repl_backlog_replid", id),
+        field("repl_backlog_offset", backlog.offsets.end),
+        field("repl_backlog_kept_after_index", backlog.kept_after),
+    ]
+}
+
+fn redis_replica((number, client): (usize, &Arc<Client>)) -> Field {
+    let replica = *client.redis_replica.lock();
+    let (ip, port, offset) = (client.address().ip(), replica.port, replica.offset);
+    let state = if replica.is_online { "online" } else { "send_bulk" };
+    let lag_s = replica.heard.map_or(0, |heard| heard.elapsed().as_secs());
+    field(
+        format!("redis_replica{number}"),
+        format_args!("ip={ip},port={port},state={state},offset={offset},lag={lag_s}"),
+    )
 }
 
 fn lines(place: &Place) -> Vec<Field> {
@@ -24,9 +64,6 @@ fn lines(place: &Place) -> Vec<Field> {
         field("master_replid2", "0".repeat(40)),
         field("master_repl_offset", place.applied),
         field("second_repl_offset", -1),
-        field("repl_backlog_active", 0),
-        field("repl_backlog_first_byte_offset", 0),
-        field("repl_backlog_histlen", 0),
     ]);
     fields
 }

@@ -1,0 +1,178 @@
+//! The paths that tell data: exports, and the change feed as server-sent events.
+//!
+//! Invariants
+//! * To be on this machine gives no more rights here than at the port for Redis clients.
+//! * Their answers last long, so they get half of the connections at most: health is still told.
+
+use super::Limits;
+use super::backend::{AdminBackend, Reader};
+use super::refusal::{Code, Refusal};
+use crate::commands::effects::{Page, Watch};
+use crate::commands::export::Format;
+use axum::body::Body;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
+use axum::http::{HeaderMap, header};
+use axum::response::sse::{Event, Sse};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use axum::{Extension, Router};
+use futures::stream::{self, Stream, StreamExt};
+use serde::Deserialize;
+use serde_json::json;
+use std::convert::Infallible;
+use std::sync::Arc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use utoipa::IntoParams;
+
+/// The header that tells of which log index an export is.
+pub const LOG_INDEX: &str = "talus-log-index";
+
+/// A watcher that is told no changes for so long is sent a bookmark.
+const BOOKMARK_MS: u64 = 5000;
+
+type Backend = Arc<dyn AdminBackend>;
+
+/// Places for answers that are under way.
+#[derive(Clone)]
+pub struct Places(Arc<Semaphore>);
+
+impl Places {
+    fn take(self) -> Result<OwnedSemaphorePermit, Refusal> {
+        self.0.try_acquire_owned().map_err(|_| {
+            Refusal::new(Code::Conflict, "too many exports and watchers at this node")
+                .help("ask another node, or raise admin.connections_max: they may take half of it")
+        })
+    }
+}
+
+/// What needs a [`Reader`].
+pub fn routes(limits: &Limits) -> Router<Backend> {
+    let places = Places(Arc::new(Semaphore::new(limits.connections_max.div_ceil(2) as usize)));
+    Router::new()
+        .route("/v1/export", get(export))
+        .route("/v1/changes", get(changes))
+        .route_layer(Extension(places))
+}
+
+/// What is exported.
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct Form {
+    /// rdb, json or resp.
+    format: String,
+    /// Who is to load an RDB file: redis, if left out, or valkey.
+    target: Option<String>,
+}
+
+/// All data at one log index, which the header `Talus-Log-Index` tells. It needs the right to SYNC.
+#[utoipa::path(get, path = "/v1/export", params(Form), responses(
+    (status = 200, content_type = "application/octet-stream"),
+    (status = 400, body = Refusal),
+    (status = 503, body = Refusal),
+))]
+pub async fn export(
+    State(backend): State<Backend>,
+    Extension(reader): Extension<Reader>,
+    Extension(places): Extension<Places>,
+    form: Result<Query<Form>, QueryRejection>,
+) -> Result<Response, Refusal> {
+    let Form { format, target } = form?.0;
+    let format = Format::named(&format, target.as_deref().unwrap_or("redis")).ok_or_else(|| {
+        Refusal::new(Code::BadRequest, "there is no such format or target")
+            .help("the formats are rdb, json and resp, the targets redis and valkey")
+    })?;
+    let place = places.take()?;
+    let export = backend.export(reader, format).await?;
+    let headers = [
+        (header::CONTENT_TYPE.as_str(), "application/octet-stream".into()),
+        (LOG_INDEX, export.index.to_string()),
+    ];
+    Ok((headers, Body::from_stream(holding(place, export.pieces))).into_response())
+}
+
+/// The changes after a cursor, as events `changes` and `bookmark` until one is `error`. It needs the right to
+/// TALUS CHANGES, and tells of the keys that may be read.
+#[utoipa::path(get, path = "/v1/changes",
+    params(
+        ("after" = Option<String>, Query, description = "A cursor or a log index; from now on if left out."),
+        ("prefix" = Option<Vec<String>>, Query, description = "Only keys that begin with one of these."),
+        ("type" = Option<Vec<String>>, Query, description = "Only keys of these types."),
+        ("Last-Event-ID" = Option<String>, Header, description = "Takes the place of `after`."),
+    ),
+    responses(
+        (status = 200, content_type = "text/event-stream"),
+        (status = 400, body = Refusal),
+        (status = 410, body = Refusal),
+        (status = 503, body = Refusal),
+    )
+)]
+pub async fn changes(
+    State(backend): State<Backend>,
+    Extension(reader): Extension<Reader>,
+    Extension(places): Extension<Places>,
+    headers: HeaderMap,
+    options: Result<Query<Vec<(String, String)>>, QueryRejection>,
+) -> Result<Response, Refusal> {
+    let mut watch = Watch::default();
+    for (name, value) in options?.0 {
+        watch.set(name.as_bytes(), value.into()).map_err(|error| {
+            Refusal::new(Code::BadRequest, format!("{name}: {error}"))
+                .help("the options are after, prefix and type")
+        })?;
+    }
+    if let Some(cursor) = headers.get("last-event-id") {
+        watch.after = Some(cursor.as_bytes().to_vec().into());
+    }
+    let place = places.take()?;
+    let first = backend.changes(reader.clone(), watch.clone()).await?;
+    watch.block_ms = Some(BOOKMARK_MS);
+    let events = pages(backend, reader, watch, first).flat_map(|page| stream::iter(events(page)));
+    Ok(Sse::new(holding(place, events.map(Ok::<_, Infallible>))).into_response())
+}
+
+/// A page, and all that follow up to the first refusal.
+fn pages(
+    backend: Backend,
+    reader: Reader,
+    watch: Watch,
+    first: Page,
+) -> impl Stream<Item = Result<Page, Refusal>> {
+    let cursor = |page: &Page| page.cursor(page.index);
+    let rest = stream::unfold(Some(cursor(&first)), move |after| {
+        let (backend, reader, mut watch) = (Arc::clone(&backend), reader.clone(), watch.clone());
+        async move {
+            watch.after = Some(after?.into());
+            let page = backend.changes(reader, watch).await;
+            let next = page.as_ref().ok().map(cursor);
+            Some((page, next))
+        }
+    });
+    stream::iter([Ok(first)]).chain(rest)
+}
+
+fn events(page: Result<Page, Refusal>) -> Vec<Event> {
+    let page = match page {
+        Ok(page) => page,
+        Err(refusal) => {
+            return vec![Event::default().event("error").data(json!(refusal).to_string())];
+        }
+    };
+    let event = |name, index, data: serde_json::Value| {
+        Event::default().event(name).id(page.cursor(index)).data(data.to_string())
+    };
+    match &page.entries[..] {
+        [] => vec![event("bookmark", page.index, json!({ "index": page.index }))],
+        entries => {
+            entries.iter().map(|entry| event("changes", entry.index, entry.json())).collect()
+        }
+    }
+}
+
+/// A stream that keeps a place for as long as it is there.
+fn holding<S: Stream>(place: OwnedSemaphorePermit, items: S) -> impl Stream<Item = S::Item> {
+    items.inspect(move |_| {
+        let _held = &place;
+    })
+}

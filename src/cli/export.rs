@@ -1,0 +1,69 @@
+//! `talus export`: all data at one log index, to a file that gets its name only when it is whole.
+
+use super::client::Download;
+use super::cluster::Remote;
+use super::failure::Failure;
+use crate::admin::data::LOG_INDEX;
+use clap::Args;
+use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+#[derive(Args)]
+pub struct Export {
+    /// The file that Redis loads, a line of JSON for each key, or requests for `redis-cli --pipe`
+    #[arg(value_parser = ["rdb", "json", "resp"])]
+    format: String,
+    /// Where it goes; without one, to standard output
+    file: Option<PathBuf>,
+    /// Who is to load an RDB file; it matters only if fields of hashes have deadlines
+    #[arg(long, value_name = "SERVER", value_parser = ["redis", "valkey"], default_value = "redis")]
+    target: String,
+    #[command(flatten)]
+    remote: Remote,
+}
+
+impl Export {
+    pub fn run(self) -> Result<(), Failure> {
+        let path = format!("/v1/export?format={}&target={}", self.format, self.target);
+        let download = self.remote.client()?.download(&path)?;
+        let index = download.header(LOG_INDEX);
+        let copied = match &self.file {
+            Some(file) => save(download, file),
+            None => copy(download, &mut io::stdout().lock()),
+        };
+        let bytes = copied.map_err(|error| {
+            let to = self.file.as_ref().map(|file| format!(" to {}", file.display()));
+            Failure::new(format!("the export{} has failed: {error}", to.unwrap_or_default()))
+        })?;
+        eprintln!("exported {} at log index {index}", HumanBytes(bytes));
+        Ok(())
+    }
+}
+
+fn save(download: Download, path: &Path) -> io::Result<u64> {
+    if fs::metadata(path).is_ok_and(|there| !there.is_file()) {
+        return Err(io::Error::other("it is no plain file"));
+    }
+    let part = path.with_added_extension("part");
+    let mut file =
+        File::options().write(true).create(true).truncate(true).mode(0o600).open(&part)?;
+    let saved = copy(download, &mut file).and_then(|bytes| {
+        file.sync_all()?;
+        fs::rename(&part, path).map(|()| bytes)
+    });
+    saved.inspect_err(|_| drop(fs::remove_file(&part)))
+}
+
+fn copy(download: Download, to: &mut impl Write) -> io::Result<u64> {
+    let style = ProgressStyle::with_template("{bytes} in {elapsed}, {bytes_per_sec}");
+    let progress = ProgressBar::no_length().with_style(style.map_err(io::Error::other)?);
+    while let Some(piece) = download.next_piece()? {
+        to.write_all(&piece)?;
+        progress.inc(piece.len() as u64);
+    }
+    progress.finish_and_clear();
+    to.flush().map(|()| progress.position())
+}

@@ -1,0 +1,183 @@
+//! The change feed: what a watcher asks for, which effects it is told of, and in what form.
+//!
+//! Invariants
+//! * A watcher learns neither name nor value of a key that it may not read.
+//! * The changes of an entry are told together, or not at all.
+
+use bytes::Bytes;
+use resp::{Reply, ReplyError};
+use serde_json::{Value, json};
+use storage::{Kind, Record};
+
+use super::record::{Recorded, decode};
+use crate::commands::acl::User;
+use crate::commands::errors::refuse;
+use crate::commands::export::json_of;
+use crate::commands::{Args, Parse, keys_of};
+
+/// Every key of every change is compared with each of them.
+const PREFIXES_MAX: usize = 64;
+
+/// TALUS CHANGES [AFTER cursor] [BLOCK milliseconds] [PREFIX prefix]... [TYPE type]...
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Watch {
+    /// A cursor or a log index; without one, from now on.
+    pub after: Option<Bytes>,
+    /// For how long to wait if there is nothing to tell; 0 is without end.
+    pub block_ms: Option<u64>,
+    /// None means all keys.
+    prefixes: Vec<Bytes>,
+    /// None means all kinds.
+    kinds: Vec<Kind>,
+}
+
+/// What a watcher is told at once.
+#[derive(Debug, Default)]
+pub struct Page {
+    /// The id of the cluster.
+    pub cluster: String,
+    /// It has been told all up to this log index.
+    pub index: u64,
+    /// In the order of the log.
+    pub entries: Vec<Entry>,
+}
+
+/// The changes that one entry of the log has made.
+#[derive(Debug)]
+pub struct Entry {
+    /// Its log index.
+    pub index: u64,
+    changes: Vec<Change>,
+}
+
+#[derive(Debug)]
+struct Change {
+    db: u32,
+    /// None where whole databases change.
+    key: Option<Bytes>,
+    kind: Option<Kind>,
+    event: String,
+    /// None for a value that comes from a key of which the watcher is not told.
+    request: Option<Vec<Bytes>>,
+}
+
+impl Parse for Watch {
+    fn parse(args: &mut Args<'_>) -> Result<Self, ReplyError> {
+        let mut watch = Self::default();
+        while !args.is_empty() {
+            if args.keyword_with_value("BLOCK") {
+                watch.block_ms = Some(args.timeout_ms()?);
+            } else {
+                watch.set(args.next()?, args.bytes()?)?;
+            }
+        }
+        Ok(watch)
+    }
+}
+
+impl Watch {
+    /// Takes one of the options `after`, `prefix` and `type`.
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub fn set(&mut self, option: &[u8], value: Bytes) -> Result<(), ReplyError> {
+        match &option.to_ascii_lowercase()[..] {
+            b"after" => self.after = Some(value),
+            b"prefix" if self.prefixes.len() < PREFIXES_MAX => self.prefixes.push(value),
+            b"prefix" => return Err(refuse(format!("ERR more than {PREFIXES_MAX} prefixes"))),
+            b"type" => {
+                let kind = Kind::ALL
+                    .into_iter()
+                    .find(|it| value.eq_ignore_ascii_case(it.name().as_bytes()));
+                let kind = kind.ok_or_else(|| refuse("ERR unknown type name"))?;
+                self.kinds.retain(|known| *known != kind);
+                self.kinds.push(kind);
+            }
+            _ => return Err(ReplyError::Syntax),
+        }
+        Ok(())
+    }
+
+    /// What it is told of a record, if anything. Without a user it may read all keys.
+    ///
+    /// # Errors
+    /// The record is damaged.
+    pub fn entry(&self, record: &Record, user: Option<&User>) -> storage::Result<Option<Entry>> {
+        let changes = decode(record)?.into_iter().filter_map(|effect| self.change(effect, user));
+        let entry = Entry { index: record.index, changes: changes.collect() };
+        Ok(Some(entry).filter(|entry| !entry.changes.is_empty()))
+    }
+
+    fn change(&self, effect: Recorded, user: Option<&User>) -> Option<Change> {
+        let Recorded { db, kind, event, request } = effect;
+        if kind.is_some_and(|kind| !self.kinds.is_empty() && !self.kinds.contains(&kind)) {
+            return None;
+        }
+        let is_seen = |key: &Bytes| {
+            let is_asked_for =
+                self.prefixes.is_empty() || self.prefixes.iter().any(|it| key.starts_with(it));
+            is_asked_for && user.is_none_or(|user| user.may_read(key))
+        };
+        let keys: Vec<_> = keys_of(&request).map(|key| is_seen(key).then(|| key.clone())).collect();
+        let change = |key, event, request| Some(Change { db, key, kind, event, request });
+        match &keys[..] {
+            [] if kind.is_none() => change(None, event, Some(request)),
+            [Some(key)] | [Some(_), Some(key)] => change(Some(key.clone()), event, Some(request)),
+            [Some(from), None] => change(
+                Some(from.clone()),
+                "rename_from".into(),
+                Some(vec!["DEL".into(), from.clone()]),
+            ),
+            [None, Some(to)] => change(Some(to.clone()), event, None),
+            _ => None,
+        }
+    }
+}
+
+impl Page {
+    /// From where to go on after a log index, as `CLIENT TOKEN` writes it.
+    pub fn cursor(&self, index: u64) -> String {
+        format!("{}-{index}", self.cluster)
+    }
+
+    /// The reply to TALUS CHANGES.
+    pub fn reply(self) -> Reply {
+        let cursor = Reply::bulk(self.cursor(self.index));
+        let entry = |Entry { index, changes }| {
+            let changes = changes.into_iter().map(Change::reply).collect();
+            Reply::Array(vec![Reply::count(index), Reply::Array(changes)])
+        };
+        Reply::Array(vec![cursor, Reply::Array(self.entries.into_iter().map(entry).collect())])
+    }
+}
+
+impl Entry {
+    /// As it is told over HTTP.
+    pub fn json(&self) -> Value {
+        json!({ "index": self.index, "changes": Vec::from_iter(self.changes.iter().map(Change::json)) })
+    }
+}
+
+impl Change {
+    fn reply(self) -> Reply {
+        let words = |words: Vec<Bytes>| Reply::Array(words.into_iter().map(Reply::Bulk).collect());
+        Reply::Array(vec![
+            Reply::count(self.db),
+            Reply::bulk_or_null(self.key),
+            Reply::bulk_or_null(self.kind.map(|kind| kind.name().into())),
+            Reply::bulk(self.event),
+            self.request.map_or(Reply::NullArray, words),
+        ])
+    }
+
+    fn json(&self) -> Value {
+        let words = |words: &Vec<Bytes>| Vec::from_iter(words.iter().map(|word| json_of(word)));
+        json!({
+            "db": self.db,
+            "key": self.key.as_deref().map(json_of),
+            "type": self.kind.map(Kind::name),
+            "event": self.event,
+            "command": self.request.as_ref().map(words),
+        })
+    }
+}

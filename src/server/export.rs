@@ -1,0 +1,110 @@
+//! All data at one log index, from a snapshot: for `talus export`, and as the RDB file of SAVE and BGSAVE.
+//!
+//! Invariants
+//! * Nobody waits for an export, and it is made no faster than it is taken.
+//! * One that is not whole does not look so: its stream ends with an error, its file never gets its name.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::ops::ControlFlow;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::stream::{self, BoxStream, StreamExt};
+use resp::ReplyError;
+use storage::View;
+use tokio::sync::{mpsc, oneshot};
+use tokio_stream::wrappers::ReceiverStream;
+
+use super::Server;
+use super::consistency::applied_index;
+use super::long::Turn;
+use super::long_reads::{Outlet, PIECES_WAITING_MAX, on_snapshot};
+use super::reads::{barrier, refusal};
+use crate::commands::export::{Format, Sink, Target};
+use crate::config::Consistency;
+use crate::session::Gatekeeper;
+
+/// An export that has begun.
+pub struct Export {
+    /// Of which log index it is.
+    pub index: u64,
+    /// Its bytes.
+    pub pieces: BoxStream<'static, io::Result<Bytes>>,
+}
+
+/// Begins an export that has every write which was acknowledged before.
+///
+/// # Errors
+/// When there is no leader with a quorum.
+pub async fn export(server: &Arc<Server>, format: Format) -> Result<Export, ReplyError> {
+    let (server, replica) = (Arc::clone(server), server.replica.load_full());
+    barrier(&replica).await?;
+    let ((begin, begun), (pieces, made)) = (oneshot::channel(), mpsc::channel(PIECES_WAITING_MAX));
+    let give = move |view: &mut View<'_>, turn: &mut Turn| {
+        // If nobody listens, nobody takes the first piece either.
+        let _ = begin.send(applied_index(view.applied()));
+        let mut outlet = Outlet::new(pieces, turn);
+        write(view, format, &mut |piece| outlet.send(piece))
+    };
+    let task = tokio::spawn(async move {
+        on_snapshot(&server, &replica, Consistency::Linearizable, "export", give).await
+    });
+    let interrupted = || ReplyError::Raw("ERR the export was interrupted".into());
+    let ended = async move { task.await.unwrap_or_else(|_| Err(interrupted())) };
+    let Ok(index) = begun.await else { return Err(ended.await.err().unwrap_or_else(interrupted)) };
+    let failure =
+        stream::once(ended).filter_map(|ended| async { ended.err().map(io::Error::other) });
+    let pieces = ReceiverStream::new(made).map(|piece| Ok(piece.freeze())).chain(failure.map(Err));
+    Ok(Export { index, pieces: pieces.boxed() })
+}
+
+/// Writes the state of a snapshot.
+pub(super) fn write(view: &View<'_>, format: Format, sink: Sink<'_>) -> Result<(), ReplyError> {
+    format.write(view, applied_index(view.applied()), sink).map_err(refusal)
+}
+
+/// Writes what this node has to `storage.rdb_file`, if that is set.
+pub(super) async fn save_rdb_file(server: &Arc<Server>) -> Result<(), ReplyError> {
+    let path = PathBuf::from(&server.config.now().storage.rdb_file);
+    if path.as_os_str().is_empty() {
+        return Ok(());
+    }
+    let (saver, replica) = (Arc::clone(server), server.replica.load_full());
+    let save = move |view: &mut View<'_>, _: &mut Turn| {
+        let part = path.with_added_extension("part");
+        let saved = write_file(&saver, view, &part).and_then(|()| rename(&part, &path));
+        saved.map_err(|error| {
+            // There may be none.
+            let _ = fs::remove_file(&part);
+            ReplyError::Raw(format!("ERR cannot write {}: {error}", path.display()))
+        })
+    };
+    on_snapshot(server, &replica, Consistency::Stale, "save", save).await
+}
+
+fn write_file(server: &Server, view: &View<'_>, path: &Path) -> io::Result<()> {
+    let mut file =
+        File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
+    let mut written = Ok(());
+    let mut sink = |piece: &[u8]| {
+        if written.is_ok() {
+            // It may be on the disk of the data, which comes first.
+            written = if server.lacks_room() {
+                Err(io::ErrorKind::StorageFull.into())
+            } else {
+                file.write_all(piece)
+            };
+        }
+        if written.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    };
+    write(view, Format::Rdb(Target::Redis), &mut sink).map_err(io::Error::other)?;
+    written.and_then(|()| file.sync_all())
+}
+
+fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    fs::rename(from, to)?;
+    raft::sync_dir(std::path::absolute(to)?.parent().unwrap_or(to))
+}
