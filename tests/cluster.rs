@@ -7,12 +7,18 @@ mod addresses;
 mod backup;
 #[path = "cluster/blocking.rs"]
 mod blocking;
+#[path = "cluster/changes.rs"]
+mod changes;
 #[path = "cluster/clocks.rs"]
 mod clocks;
 #[path = "cluster/doctor.rs"]
 mod doctor;
 #[path = "cluster/doors.rs"]
 mod doors;
+#[path = "cluster/effects.rs"]
+mod effects;
+#[path = "cluster/export.rs"]
+mod export;
 #[path = "cluster/exporter.rs"]
 mod exporter;
 #[path = "cluster/failover.rs"]
@@ -58,6 +64,11 @@ mod quorum;
 mod reads;
 #[path = "cluster/recovery.rs"]
 mod recovery;
+#[path = "cluster/redis_replicas.rs"]
+mod redis_replicas;
+#[path = "cluster/redis_server.rs"]
+mod redis_server;
+mod requests;
 #[path = "cluster/retries.rs"]
 mod retries;
 #[path = "cluster/rolling.rs"]
