@@ -12,6 +12,7 @@
 //! | [`group`] | none known | what a consumer group delivered is pending with one consumer, or acknowledged |
 //! | [`lock`] | Kleppmann's fencing tokens; Jepsen's etcd 3.4.3 | who holds an old token writes nothing |
 //! | [`ttl`] | none known | a key is gone at its deadline, for everybody and for good |
+//! | [`watch`] | etcd's guarantees for watches | the change feed tells every write once, whole and in order, from any cursor |
 //! | [`model`] | Lowe's just-in-time linearization, 2017 | every command answers as one server would |
 //! | [`digests`] | etcd's hash check | replicas at one index are equal |
 //! | [`availability`] | Jepsen's RedisRaft issues #14, #21 | what is healed serves |
@@ -46,6 +47,7 @@ pub mod selftest;
 pub mod set;
 pub(crate) mod shape;
 pub mod ttl;
+pub mod watch;
 
 /// A judgement; of several, the greatest counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -17,13 +17,14 @@ pub mod stream;
 pub mod ttl;
 pub(crate) mod values;
 pub mod verify;
+pub mod watch;
 
 #[cfg(test)]
 mod tests;
 
 use crate::check::{Finding, Verdict, bank as check_bank, counter as check_counter, elle};
 use crate::check::{digests, lock as check_lock, queue as check_queue, set as check_set};
-use crate::check::{group, model, shape, ttl as check_ttl, wgl};
+use crate::check::{group, model, shape, ttl as check_ttl, watch as check_watch, wgl};
 use crate::client::seat::Seat;
 use crate::client::{IMPOSSIBLE, Trouble};
 use crate::history::{History, Value};
@@ -209,6 +210,13 @@ pub const ROWS: &[Row] = &[
         judges: |history, _| vec![check_ttl::check(history)],
     },
     Row {
+        name: "watch",
+        about: "the change feed tells every transaction once, whole and in order, at any node",
+        on_etcd: false,
+        make: || Box::new(watch::Watch::default()),
+        judges: |history, _| vec![check_watch::check(history)],
+    },
+    Row {
         name: "random",
         about: "random commands of the whole table, alone and in MULTI, against a model",
         on_etcd: false,
@@ -250,6 +258,7 @@ impl Row {
             }
             () if did("call") || did("exec") => "random",
             () if did("write") || did("cas") => "register",
+            () if did("put") || did("watch") => "watch",
             () if did("transfer") => "bank",
             () if did("ack") || did("pending") => "stream",
             () if did("enqueue") || did("dequeue") => "queue",

@@ -120,6 +120,8 @@ pub const FULL: &[Job] = &[
     job("stream", &["kill", "transfer"], 3, 45),
     job("stream", &["partition", "pause", "clock"], 5, 45),
     job("stream", &["power", "snapshot"], 3, 45),
+    job("watch", &["kill", "partition"], 3, 45),
+    job("watch", &["power", "snapshot"], 3, 45),
     job("lock", &["pause", "clock"], 3, 60),
     job("lock", &["partition"], 3, 45),
     job("lock-lua", &["partition", "pause", "clock"], 3, 45),

@@ -149,7 +149,7 @@ fn are_valid_on(server: &Server, rows: &[&Row], digests: bool) {
 #[test]
 fn every_workload_is_valid_on_a_redis_that_does_not_fail() {
     let Some(server) = Server::redis(free_port()) else { return };
-    let needs_talus = ["verify", "lease", "session", "bounded", "retries"];
+    let needs_talus = ["verify", "lease", "session", "bounded", "retries", "watch"];
     let rows: Vec<&Row> = ROWS.iter().filter(|row| !needs_talus.contains(&row.name)).collect();
     are_valid_on(&server, &rows, false);
 }
