@@ -3,9 +3,10 @@
 use super::client::Download;
 use super::cluster::Remote;
 use super::failure::Failure;
+use super::import::shown;
 use crate::admin::data::LOG_INDEX;
 use clap::Args;
-use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
+use indicatif::{HumanBytes, ProgressBar};
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -58,12 +59,10 @@ fn save(download: Download, path: &Path) -> io::Result<u64> {
 }
 
 fn copy(download: Download, to: &mut impl Write) -> io::Result<u64> {
-    let style = ProgressStyle::with_template("{bytes} in {elapsed}, {bytes_per_sec}");
-    let progress = ProgressBar::no_length().with_style(style.map_err(io::Error::other)?);
+    let progress = shown(ProgressBar::no_length(), "{bytes} in {elapsed}, {bytes_per_sec}");
     while let Some(piece) = download.next_piece()? {
         to.write_all(&piece)?;
         progress.inc(piece.len() as u64);
     }
-    progress.finish_and_clear();
     to.flush().map(|()| progress.position())
 }

@@ -266,7 +266,7 @@ pub(super) fn size(text: &str) -> Result<u64, String> {
 }
 
 /// On standard error, if that is a terminal; it is cleared when it is dropped.
-fn shown(bar: ProgressBar, template: &str) -> ProgressBar {
+pub(super) fn shown(bar: ProgressBar, template: &str) -> ProgressBar {
     let style = ProgressStyle::with_template(template).expect("a valid template");
     bar.with_style(style).with_finish(ProgressFinish::AndClear)
 }

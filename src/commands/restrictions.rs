@@ -27,7 +27,8 @@ pub fn admit_all<'r>(
 /// The same of one command.
 pub(super) fn admit(restrictions: Restrictions, command: &Command) -> Result<(), ReplyError> {
     let is_about_scripts = command.is_script() || command.name.starts_with("script|");
-    if !command.is_write() || command.is_internal() || is_about_scripts {
+    let changes_no_keys = is_about_scripts || command.name == "talus|backlog";
+    if !command.is_write() || command.is_internal() || changes_no_keys {
         return Ok(());
     }
     admit_write(restrictions, command.is_denied_on_oom())
