@@ -9,7 +9,8 @@ use serde_json::{Value, json};
 
 use crate::load::Counting;
 use crate::processes::{Cluster, Node, flat, url_at};
-use crate::redis_server::{items, wait_for};
+use crate::redis_server::items;
+use crate::sources::until;
 
 /// A client that asks for the changes after those that it has got.
 struct Watcher {
@@ -92,7 +93,7 @@ fn a_watcher_is_told_only_what_it_may_read_and_what_is_whole() {
     assert_eq!(ann.next(), ["0 a string set SET a 1"]);
     std::thread::scope(|scope| {
         let waiting = scope.spawn(|| ann.next());
-        wait_for("the watcher", || node.say("CLIENT LIST").contains("flags=b"));
+        until("the watcher", || node.say("CLIENT LIST").contains("flags=b"));
         node.say("ACL SETUSER ann -talus|changes");
         node.say("SET a 2");
         assert!(waiting.join().unwrap()[0].starts_with("NOPERM"));
@@ -134,7 +135,7 @@ fn events_go_on_at_another_node_after_an_export() {
     let leader = cluster.await_leader();
     let other = (leader + 1) % 3;
     let counting = Counting::start(&[cluster.nodes[other].address()], "count");
-    wait_for("a count", || cluster.nodes[leader].say("EXISTS count") == "1");
+    until("a count", || cluster.nodes[leader].say("EXISTS count") == "1");
     let mut export =
         ureq::get(url_at(cluster.nodes[leader].port, "/v1/export?format=json")).call().unwrap();
     let query =

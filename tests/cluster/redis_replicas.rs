@@ -4,10 +4,11 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use crate::export::{fill, fill_streams_and_functions};
+use crate::export::{export, fill, fill_streams_and_functions};
 use crate::load::Counting;
 use crate::processes::{Cluster, Node};
-use crate::redis_server::{Flavor, RedisServer, wait_for};
+use crate::redis_server::{Flavor, RedisServer};
+use crate::sources::{expect, until};
 
 #[test]
 fn replicas_stay_in_step_over_failovers_without_a_second_full_sync() {
@@ -34,7 +35,7 @@ fn replicas_stay_in_step_over_failovers_without_a_second_full_sync() {
     moves.follow(&cluster.nodes[second]);
     moves.catch_up(&cluster.nodes[second]);
     cluster.nodes[leader].restart();
-    wait_for("the replica to come back", || {
+    until("the replica to come back", || {
         cluster.nodes[leader].number("connected_redis_replicas") == 1
     });
     let counted = counting.stop().to_string();
@@ -45,6 +46,30 @@ fn replicas_stay_in_step_over_failovers_without_a_second_full_sync() {
     }
     cluster.await_health();
     cluster.assert_equal_digests();
+}
+
+/// The judge is the server's own digest at both ends.
+#[test]
+fn what_comes_from_a_redis_goes_back_to_one_unchanged() {
+    for flavor in [Flavor::Redis, Flavor::Valkey] {
+        let Some(source) = RedisServer::start(flavor, None) else { continue };
+        let cluster = Cluster::start(2);
+        let node = &cluster.nodes[1];
+        source.fill();
+        expect(node, &format!("migrate start {}", source.url()), 0, &["follows"]);
+        expect(node, "migrate status --wait", 0, &["following"]);
+        let Some(replica) = RedisServer::replica_of(flavor, node) else { continue };
+        source.say("INCRBYFLOAT number 0.1; SPOP long-set 9; XADD stream * c 4; RENAME list moved");
+        source.say("SUNIONSTORE both set integers; EXPIRE set 9000; COPY long-hash copied DB 4");
+        expect(node, "migrate cutover", 0, &["clients may turn"]);
+        replica.catch_up(node);
+        let digest = source.say("DEBUG DIGEST");
+        assert!(digest.len() == 40 && digest != "0".repeat(40), "{digest}");
+        assert_eq!(replica.say("DEBUG DIGEST"), digest, "{flavor:?} as a replica");
+        let file = export(&cluster, &["rdb", "--target", &format!("{flavor:?}").to_lowercase()]);
+        let loaded = RedisServer::start(flavor, Some(&file)).unwrap();
+        assert_eq!(loaded.say("DEBUG DIGEST"), digest, "{flavor:?} from a file");
+    }
 }
 
 /// The connection of a replica that has sent a request, and the first line of the answer.
@@ -101,7 +126,7 @@ fn a_replica_that_falls_out_of_the_backlog_is_disconnected() {
     let node = &cluster.nodes[0];
     node.say("TALUS BACKLOG 3000000");
     let (mut stream, _) = ask(node, "SYNC");
-    wait_for("the changes to flow", || node.info("redis_replica0").contains("online"));
+    until("the changes to flow", || node.info("redis_replica0").contains("online"));
     let value = "x".repeat(1 << 20);
     (0..40).for_each(|_| drop(node.ask(&["SET", "key", &value])));
     assert!(node.number("repl_backlog_histlen") < 3_000_000);
@@ -118,6 +143,6 @@ fn a_replica_keeps_its_offset_without_a_quorum_but_not_in_another_cluster() {
     cluster.nodes[1].kill();
     let node = &cluster.nodes[0];
     assert!(ask(node, &request).1.starts_with("-NOMASTERLINK"));
-    wait_for("the recovery", || node.cli(&["recover", "--unsafe"]).0 == 0);
-    wait_for("a full sync", || ask(node, &request).1.starts_with("+FULLRESYNC"));
+    until("the recovery", || node.cli(&["recover", "--unsafe"]).0 == 0);
+    until("a full sync", || ask(node, &request).1.starts_with("+FULLRESYNC"));
 }

@@ -1,16 +1,15 @@
 //! Servers of Redis and Valkey that load or follow what Talus gives out, and what it means that they have the same.
 
 use std::collections::BTreeMap;
+use std::ops::Deref;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use resp::Reply;
 use resp::client::Client;
 
-use crate::missing;
-use crate::processes::{Node, flat, free_port};
+use crate::processes::{Node, flat};
+use crate::sources::{Source, redis, until, valkey};
 
 /// Which of the two.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,41 +19,28 @@ pub enum Flavor {
     Valkey,
 }
 
-/// A process, killed when dropped.
-pub struct RedisServer {
-    pub port: u16,
-    child: Child,
-    dir: tempfile::TempDir,
+/// A process, which tells the end of its log if a test fails.
+pub struct RedisServer(Source);
+
+impl Deref for RedisServer {
+    type Target = Source;
+
+    fn deref(&self) -> &Source {
+        &self.0
+    }
 }
 
 impl RedisServer {
     /// One that has loaded an RDB file, or is empty. None if the program is missing.
     pub fn start(flavor: Flavor, rdb: Option<&Path>) -> Option<Self> {
-        let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
-        rdb.inspect(|rdb| _ = std::fs::copy(rdb, dir.path().join("dump.rdb")).unwrap());
-        let program = match flavor {
-            Flavor::Redis => "redis-server".into(),
-            Flavor::Valkey => std::env::var_os("TALUS_VALKEY").unwrap_or_default(),
-        };
-        let spawned = Command::new(program)
-            .args([
-                "--port",
-                &port.to_string(),
-                "--bind",
-                "127.0.0.1",
-                "--save",
-                "",
-                "--logfile",
-                "log",
-            ])
-            .args(["--enable-debug-command", "yes", "--sanitize-dump-payload", "yes"])
-            .current_dir(dir.path())
-            .stdin(Stdio::null())
-            .spawn();
-        let child = spawned.inspect_err(|_| missing::skip(format!("{flavor:?}"))).ok()?;
-        let server = Self { port, child, dir };
-        let pings = |mut client: Client| client.request(&["PING"]).is_ok_and(|it| !it.is_error());
-        wait_for("its start", || Client::connect(("127.0.0.1", port)).is_ok_and(pings));
+        let program = if flavor == Flavor::Redis { redis() } else { valkey() }?;
+        let mut options =
+            "--logfile log --enable-debug-command yes --sanitize-dump-payload yes".to_owned();
+        if let Some((dir, name)) = rdb.and_then(|rdb| rdb.parent().zip(rdb.file_name())) {
+            options += &format!(" --dir {} --dbfilename {}", dir.display(), name.display());
+        }
+        let server = Self(Source::start(&program, &options));
+        until("the data to be loaded", || server.say("PING") == "PONG");
         Some(server)
     }
 
@@ -72,21 +58,11 @@ impl RedisServer {
 
     /// Waits until it has all that a node has now.
     pub fn catch_up(&self, node: &Node) {
-        wait_for("the link", || self.info("master_link_status") == "up");
+        until("the link", || self.info("master_link_status") == "up");
         // A read first: the node may have yet to apply what was written through others.
         node.ask(&["DBSIZE"]);
         let offset = node.number("repl_backlog_offset");
-        wait_for("the offset", || {
-            self.info("master_repl_offset").parse::<u64>().unwrap() >= offset
-        });
-    }
-
-    pub fn client(&self) -> Client {
-        Client::connect(("127.0.0.1", self.port)).unwrap()
-    }
-
-    pub fn say(&self, line: &str) -> String {
-        flat(&self.client().request(&Vec::from_iter(line.split(' '))).unwrap())
+        until("the offset", || self.info("master_repl_offset").parse::<u64>().unwrap() >= offset);
     }
 
     /// A field of INFO; empty if there is none.
@@ -104,8 +80,7 @@ impl RedisServer {
     }
 
     fn log(&self) -> String {
-        String::from_utf8_lossy(&std::fs::read(self.dir.path().join("log")).unwrap_or_default())
-            .into()
+        String::from_utf8_lossy(&std::fs::read(self.path("log")).unwrap_or_default()).into()
     }
 
     /// The first key that a node has otherwise, and how both have it.
@@ -131,23 +106,12 @@ impl RedisServer {
 
 impl Drop for RedisServer {
     fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
         if std::thread::panicking() {
             let log = self.log();
             log.lines()
                 .skip(log.lines().count().saturating_sub(15))
                 .for_each(|line| eprintln!("{line:.300}"));
         }
-    }
-}
-
-#[track_caller]
-pub fn wait_for(what: &str, holds: impl Fn() -> bool) {
-    let begun = Instant::now();
-    while !holds() {
-        assert!(begun.elapsed() < Duration::from_secs(40), "waited in vain for {what}");
-        std::thread::sleep(Duration::from_millis(20));
     }
 }
 
