@@ -337,6 +337,19 @@ row_set-50x16-memory() {
   one_node 'SET 50 x pipeline 16, redis without persistence' 0.8 set 50 16 1000000 "${in_memory[@]}"
 }
 
+row_backlog() {
+  local requests
+  requests=$(scaled 1000000)
+  one_talus
+  with_backlog() {
+    redis-cli -p "$port" TALUS BACKLOG "$1" >/dev/null
+    benchmark "$port" set 50 16 "$requests"
+  }
+  ours() { with_backlog 268435456; }
+  theirs() { with_backlog 0; }
+  compare 'SET 50 x pipeline 16 with a backlog of changes, and without' –
+}
+
 row_get-50() {
   one_node 'GET 50 clients, redis in memory' 1.1 get 50 1 200000 "${in_memory[@]}"
 }
