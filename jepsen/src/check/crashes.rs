@@ -53,8 +53,6 @@ pub const ANEW: &str = "jepsen: begins anew";
 
 /// The line of a log before the node's disk fails, or loses its power.
 pub const DISK_FAILS: &str = "jepsen: its disk fails";
-/// The line of a log before the node's disk is filled.
-pub const DISK_FULL: &str = "jepsen: its disk is full";
 
 /// The line of a log before the node is removed from its cluster.
 pub const REMOVED: &str = "jepsen: is to be removed";
@@ -105,20 +103,6 @@ const EXCUSES: &[Excuse] = &[
         until: STARTING,
         of: &[CRASHED, BY_ITSELF, ERROR, REFUSED],
         texts: &["Input/output error", CONSENSUS_STOPPED, CONSENSUS_SILENT, "signal: 6", FAILED],
-    },
-    Excuse {
-        from: DISK_FULL,
-        until: STARTING,
-        of: &[CRASHED, BY_ITSELF, ERROR, REFUSED],
-        texts: &[
-            "No space left on device",
-            // RocksDB tells why many lines later.
-            "Error in committing version edit to MANIFEST",
-            CONSENSUS_STOPPED,
-            CONSENSUS_SILENT,
-            "signal: 6",
-            FAILED,
-        ],
     },
     Excuse {
         from: REMOVED,

@@ -130,11 +130,6 @@ impl Store {
         Ok(())
     }
 
-    /// Whether either was done.
-    pub fn is_filled(&self) -> bool {
-        self.path().join(FILLER).exists()
-    }
-
     /// Gives the space back.
     pub fn drain(&self) {
         // Without a filler there is nothing to give back.

@@ -85,9 +85,6 @@ impl Node {
             self.power_on()?;
         }
         process::note(&self.log, crashes::STARTING);
-        if self.store.is_filled() {
-            process::note(&self.log, crashes::DISK_FULL);
-        }
         for mut command in self.target.commands(site, &shared.options.settings)? {
             if let Some(group) = &self.group {
                 command = group.around(&command);
@@ -183,14 +180,6 @@ impl Node {
             self.trace = Some(Trace::attach(process, sync, mark)?);
         }
         Ok(())
-    }
-
-    /// Takes all space from it.
-    pub fn fill(&self) -> Result<(), Problem> {
-        if self.store.has_power() {
-            process::note(&self.log, crashes::DISK_FULL);
-        }
-        self.store.fill().map(drop)
     }
 
     /// Notes in its log what becomes of its membership. One that never ran has none.

@@ -62,12 +62,12 @@ fn calm(cluster: &Cluster, nodes: &[u32]) -> Outcome {
 }
 
 pub(super) fn full<'a>(cluster: &'a Cluster, who: &Who) -> Installed<'a> {
-    let fill = |node| cluster.node(node)?.fill();
+    let fill = |node| cluster.node(node)?.store.fill().map(drop);
     let nodes = each(&resolve(cluster, who)?, fill)?;
     let effect = Effect::of("full", &nodes.clone(), move || {
         all(&nodes, |node| {
             cluster.node(node)?.store.drain();
-            cluster.launch(node)
+            Ok(())
         })
     });
     // What files have already is not taken from them: only what grows meets the end of the disk.
