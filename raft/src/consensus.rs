@@ -204,13 +204,11 @@ impl<S: StateMachine> Consensus<S> {
         let recency = Arc::new(Recency::new(options.election_min_ms));
         let sender = Sender { cluster, shard, node, speakers, probes, recency };
         let io = |source| OpenError::Io { shard, source };
-        let config = Arc::new(options.config()?);
-        let options = Arc::new(options);
+        let (config, options) = (Arc::new(options.config()?), Arc::new(options));
         let snapshots = Arc::new(open_snapshots(dir).await.map_err(io)?);
         resume::close_gap(&mut log, &mut machine, &snapshots).await.map_err(io)?;
         let (applied, watermark) = watch::channel(0);
-        let tasks = Tasks::default();
-        let flushed = log.flushed();
+        let (tasks, flushed) = (Tasks::default(), log.flushed());
         let applier = Applier {
             machine,
             log: Arc::clone(&flushed),
