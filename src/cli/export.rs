@@ -20,7 +20,7 @@ pub struct Export {
     /// Where it goes; without one, to standard output
     file: Option<PathBuf>,
     /// Who is to load an RDB file; it matters only if fields of hashes have deadlines
-    #[arg(long, value_name = "SERVER", value_parser = ["redis", "valkey"], default_value = "redis")]
+    #[arg(long, value_name = "NAME", value_parser = ["redis", "valkey"], default_value = "redis")]
     target: String,
     #[command(flatten)]
     remote: Remote,
