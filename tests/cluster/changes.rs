@@ -86,7 +86,8 @@ fn a_watcher_is_told_the_effects_on_its_keys() {
 fn a_watcher_is_told_only_what_it_may_read_and_what_is_whole() {
     let cluster = start(1);
     let node = &cluster.nodes[0];
-    node.say("ACL SETUSER ann on >secret %R~a* %W~b* +talus|changes");
+    node.say("ACL SETUSER ann on >secret %R~a* %W~b* +@write +talus|changes");
+    assert!(node.say("ACL DRYRUN ann TALUS BACKLOG 0").contains("no permissions"));
     let (mut ann, mut late) = (Watcher::new(node, "BLOCK 0"), Watcher::new(node, ""));
     ann.client.request(&["AUTH", "ann", "secret"]).unwrap();
     node.say("MSET a 1 b 2");

@@ -7,7 +7,7 @@ use storage::Txn;
 use crate::commands::command::{Command, at_least, exactly};
 use crate::commands::effects::Watch;
 use crate::commands::errors::refuse;
-use crate::commands::hints::{Category, Group};
+use crate::commands::hints::{Group, Hints};
 use crate::commands::key_specs::NO_KEYS;
 use crate::commands::verbs::{ReplicaOption, SyncFrom};
 use crate::commands::{AdminVerb, Args, Arity, MIGRATION_LEVEL, Parse, Result, Write};
@@ -43,8 +43,9 @@ pub(super) static TABLE: &[Command] = &Command::family(
     ],
 );
 
-/// `TALUS BACKLOG`
+/// `TALUS BACKLOG`, which is not for whoever has `+@write`.
 pub(super) const BACKLOG: Command = Command::write::<Limit>("talus|backlog", exactly(3), NO_KEYS)
+    .hint(Hints::NO_DATA)
     .for_admins()
     .no_script()
     .since_level(MIGRATION_LEVEL)
@@ -58,8 +59,7 @@ pub(super) const BACKLOG: Command = Command::write::<Limit>("talus|backlog", exa
 /// `TALUS CHANGES`
 pub(super) const CHANGES: Command =
     Command::admin("talus|changes", at_least(2), |args| Watch::parse(args).map(AdminVerb::Changes))
-        .category(Category::Keyspace)
-        .also(&[Category::Read, Category::Dangerous])
+        .dangerous()
         .blocking()
         .no_script()
         .no_multi()
