@@ -3,7 +3,7 @@
 # shellcheck shell=bash disable=SC2154,SC2034 # variables are compare.sh's
 # shellcheck disable=SC2317 # rows are called by name
 
-all+=(read-levels replica-lag full-sync beside-sync beside-sync-to-memory beside-throttled-sync)
+all+=(read-levels replica-lag full-sync beside-sync beside-sync-to-memory beside-throttled-sync beside-backup)
 
 # LEVEL WHERE ADDRESSES TARGET
 read_level() {
@@ -58,7 +58,7 @@ full_and_empty() {
   mapfile -t files < <(find "$dir/talus0" -path '*/store-*' -name '*.sst')
   megabytes=$(du -cm "${files[@]}" | awk 'END { print $1 }')
   [ -z "${to_memory-}" ] || disk=$(mktemp -d -p /dev/shm)
-  talus_node 1
+  talus_node 1 "$@"
   await talus1 redis-cli -p $((port + 10)) ping
 }
 
@@ -111,4 +111,16 @@ row_beside-sync-to-memory() {
 row_beside-throttled-sync() {
   full_and_empty --set raft.snapshot_bytes_per_s=50mb
   p99_during 'a full sync at 50 MiB/s' '<= 2' follow
+}
+
+back_up() {
+  local begin=$EPOCHREALTIME
+  "$bin/talus" backup create --url "http://127.0.0.1:$((port + 1))" >/dev/null
+  since "$begin"
+}
+
+row_beside-backup() {
+  full_and_empty --backup-location "$dir/backups"
+  follow >/dev/null
+  p99_during 'a backup by a replica and its verification' – back_up
 }
