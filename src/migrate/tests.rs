@@ -28,7 +28,10 @@ fn read(file: &[u8]) -> io::Result<Vec<Record>> {
     let mut records = Vec::new();
     // So little at a time that everything is cut somewhere.
     let input = BufReader::with_capacity(7, file);
-    rdb::read_file(input, STRING_BYTES_MAX, &mut |record| Ok(records.push(record)))?;
+    rdb::read_file(input, STRING_BYTES_MAX, &mut |record| {
+        records.push(record);
+        Ok(())
+    })?;
     Ok(records)
 }
 
@@ -270,7 +273,10 @@ fn steps_apply_once_and_end_before_a_command_that_fails() {
     // A leader that has missed all this, and steps that were held up on their way.
     assert!(follow::follow(&node, &source, first).to_string().contains("has gone on"));
     proposed.take().iter().for_each(|request| drop(log.apply(request)));
-    assert_eq!((log.progress(), log.apply(&request!["GET", "a"])), (last, Reply::bulk("3")));
+    assert_eq!(
+        (log.progress(), log.apply(&["GET", "a"].map(Bytes::from))),
+        (last, Reply::bulk("3"))
+    );
 }
 
 #[test]
