@@ -58,6 +58,9 @@ use parts::Parts;
 /// One line about what is wrong, before anything was written, when the node cannot start.
 pub fn run(live: Live, original_is_gone: bool) -> Result<(), Failure> {
     let config = live.config();
+    if let Some(memory) = live.memory() {
+        server::Allocator::fit(memory.bytes);
+    }
     let threads = match config.server.io_threads {
         0 => std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2)),
         threads => threads as usize,

@@ -58,6 +58,20 @@ impl Allocator {
             resident: bytes(stats::resident::read()),
         }
     }
+
+    /// Fits it to the memory that the process may have. It keeps pages that were freed for ten seconds, some tens of
+    /// mebibytes after a burst; where that is a good part of all, they go back at once.
+    pub fn fit(memory_bytes: u64) {
+        const SMALL_BELOW: u64 = 512 << 20;
+        if memory_bytes >= SMALL_BELOW {
+            return;
+        }
+        let existing = (0..arenas::narenas::read().unwrap_or(0)).map(|it| format!("arena.{it}"));
+        for arenas in ["arenas".to_owned()].into_iter().chain(existing) {
+            // One that nobody has used yet does not exist, and gets the default.
+            let _ = format!("{arenas}.dirty_decay_ms\0").as_str().name().write(0_isize);
+        }
+    }
 }
 
 /// Where memory is, in bytes.
