@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 pub use super::server::Server;
 use super::values::Values;
-use super::{Import, Report, Selection};
+use super::{Import, Report, Selection, Tally};
 use crate::commands::rdb::Record;
 
 /// So many keys are a worker's share of a round.
@@ -47,9 +47,12 @@ impl<'w, S: Server> Worker<'w, S> {
     }
 
     fn copy_libraries(&mut self) -> io::Result<Report> {
-        let libraries = self.values.libraries()?;
-        libraries.into_iter().try_for_each(|source| self.import.put(Record::Library(source)))?;
-        self.import.flush()
+        let mut left_out = Tally::default();
+        let libraries = self.values.libraries()?.map_err(|why| left_out.note(why));
+        for source in libraries.unwrap_or_default() {
+            self.import.put(Record::Library(source))?;
+        }
+        Ok(Report { left_out, ..self.import.flush()? })
     }
 }
 
@@ -75,7 +78,9 @@ pub fn copy<S: Server + Send>(
         };
         next.iter().try_for_each(|next| passed(next, &report))?;
     }
-    report.add(workers[0].copy_libraries()?);
+    if selection.has_functions() {
+        report.add(workers[0].copy_libraries()?);
+    }
     Ok(report)
 }
 

@@ -47,7 +47,7 @@ type Page = Result<Part, String>;
 impl<S: Server> Values<S> {
     /// For one who compares values.
     pub fn new(mut server: S) -> io::Result<Self> {
-        let mut knows = |request| server.try_ask(request).map(|reply| !reply.is_error());
+        let mut knows = |request| server.try_ask(request).map(|reply| !is_unknown(&reply));
         let tells_deadlines = knows(request!["PEXPIRETIME", "talus-probe"])?;
         let tells_field_deadlines =
             knows(request!["HPEXPIRETIME", "talus-probe", "FIELDS", "1", "a"])?;
@@ -88,11 +88,14 @@ impl<S: Server> Values<S> {
         Ok((keys, Some(next).filter(|next| next != "0")))
     }
 
-    /// The sources of its libraries of functions; none if it knows no such thing.
-    pub fn libraries(&mut self) -> io::Result<Vec<Bytes>> {
+    /// The sources of its libraries of functions, or why it does not tell them; none if it knows no such thing.
+    pub fn libraries(&mut self) -> io::Result<Result<Vec<Bytes>, String>> {
         let reply = self.server.try_ask(request!["FUNCTION", "LIST", "WITHCODE"])?;
+        if reply.is_error() && !is_unknown(&reply) {
+            return Ok(Err(format!("the libraries of functions: {}", refusal(&reply))));
+        }
         let all = array(&reply).unwrap_or_default().iter();
-        Ok(all.filter_map(|library| bytes(field(library, "library_code")?)).collect())
+        Ok(Ok(all.filter_map(|library| bytes(field(library, "library_code")?)).collect()))
     }
 
     /// Gives the records of those keys that are there.
@@ -355,6 +358,11 @@ fn give(key: &Key, part: Part, each: Each<'_>) -> io::Result<()> {
 
 fn sound_dump(payload: Bytes) -> Option<Part> {
     Part::decode(&payload).map(|_| Part::Dump(payload))
+}
+
+/// Whether a server lacks a command. One that answers `NOPERM` or `MOVED` has it, and may have data that only it tells.
+fn is_unknown(reply: &Reply) -> bool {
+    matches!(reply, Reply::Error(error) if error.code().eq_ignore_ascii_case("ERR"))
 }
 
 fn refusal(reply: &Reply) -> String {

@@ -141,9 +141,11 @@ impl<S: Server, T: Server> Sides<S, T> {
     }
 
     fn compare_libraries(&mut self) -> io::Result<()> {
-        let ours = BTreeSet::from_iter(self.source.libraries()?);
-        if ours != BTreeSet::from_iter(self.target.libraries()?) {
-            self.found.differences.note("the libraries of functions");
+        let ours = self.source.libraries()?.map(BTreeSet::from_iter);
+        match (ours, self.target.libraries()?.map(BTreeSet::from_iter)) {
+            (Err(why), _) | (_, Err(why)) => self.found.differences.note(why),
+            (ours, theirs) if ours == theirs => {}
+            _ => self.found.differences.note("the libraries of functions"),
         }
         Ok(())
     }
