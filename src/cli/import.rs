@@ -1,7 +1,7 @@
 //! `talus import …`: keys of a file or of another server, into a running cluster or into the data for a new one.
 
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, BufReader, ErrorKind};
+use std::io::{self, BufRead, BufReader, ErrorKind};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -213,9 +213,12 @@ fn read_rdb(
     mut import: migrate::Import<'_>,
 ) -> io::Result<Report> {
     let file = File::open(path)?;
-    let input =
+    let mut input =
         BufReader::with_capacity(1 << 20, bar(doing, file.metadata()?.len()).wrap_read(file));
-    rdb::read_file(input, STRING_BYTES_MAX, &mut |record| import.put(record))?;
+    rdb::read_file(&mut input, STRING_BYTES_MAX, &mut |record| import.put(record))?;
+    if matches!(input.fill_buf()?, [b'*' | b'#', ..]) {
+        return Err(io::Error::other("commands follow the snapshot: it is for `talus import aof`"));
+    }
     import.flush()
 }
 

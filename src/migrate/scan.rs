@@ -21,11 +21,13 @@ const SHARE: usize = 512;
 pub struct Place {
     db: u32,
     cursor: String,
+    /// What was left out before it: a run that fails reports nothing, so the one that ends must.
+    left_out: Tally,
 }
 
 impl Place {
     fn first_in(db: u32) -> Self {
-        Self { db, cursor: "0".into() }
+        Self { db, cursor: "0".into(), left_out: Tally::default() }
     }
 }
 
@@ -63,20 +65,28 @@ pub fn copy<S: Server + Send>(
     from: Option<Place>,
     mut passed: impl FnMut(&Place, &Report) -> io::Result<()>,
 ) -> io::Result<Report> {
-    let mut report = Report::default();
+    let left_out = from.as_ref().map(|place| place.left_out.clone()).unwrap_or_default();
+    let mut report = Report { left_out, ..Report::default() };
     let mut databases = workers[0].values.server.databases()?;
     databases.retain(|db| selection.has_database(*db));
     let mut next = from.or_else(|| databases.first().copied().map(Place::first_in));
-    while let Some(Place { db, cursor }) = next {
+    while let Some(Place { db, cursor, .. }) = next {
         let count = SHARE * workers.len();
         let (mut keys, cursor) = workers[0].values.scan(db, &cursor.into(), count)?;
         keys.retain(|key| selection.has_name(key));
         share_out(workers, db, &keys)?.into_iter().for_each(|done| report.add(done));
         next = match cursor {
-            Some(cursor) => Some(Place { db, cursor: String::from_utf8_lossy(&cursor).into() }),
+            Some(cursor) => Some(Place {
+                db,
+                cursor: String::from_utf8_lossy(&cursor).into(),
+                ..Place::first_in(db)
+            }),
             None => databases.iter().copied().find(|later| *later > db).map(Place::first_in),
         };
-        next.iter().try_for_each(|next| passed(next, &report))?;
+        if let Some(next) = &mut next {
+            next.left_out.clone_from(&report.left_out);
+            passed(next, &report)?;
+        }
     }
     if selection.has_functions() {
         report.add(workers[0].copy_libraries()?);

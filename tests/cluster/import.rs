@@ -74,8 +74,12 @@ fn of_a_damaged_snapshot_nothing_is_written() {
     let mut changed = whole.clone();
     *changed.last_mut().unwrap() ^= 1;
     let dir = cluster.dir().join("new").display().to_string();
-    for (bytes, why) in [(&whole[..whole.len() - 20], "cut short"), (&changed, "checksum is wrong")]
-    {
+    let aof = [&whole[..], b"*1\r\n$8\r\nFLUSHALL\r\n"].concat();
+    for (bytes, why) in [
+        (&whole[..whole.len() - 20], "cut short"),
+        (&changed, "checksum is wrong"),
+        (&aof, "import aof"),
+    ] {
         std::fs::write(&file, bytes).unwrap();
         expect(node, &format!("import rdb {file}"), 1, &["dump.rdb: ", why]);
         assert_eq!(node.say("DBSIZE"), "0");
@@ -176,6 +180,23 @@ fn a_scan_needs_no_dump_and_goes_on_where_it_has_failed() {
         assert!(!place.exists());
         assert_same(&source, node);
     }
+}
+
+#[test]
+fn a_scan_that_goes_on_names_what_the_one_before_has_left_out() {
+    let Some(program) = redis() else { return };
+    let (source, cluster) = (Source::start(&program, ""), Cluster::start(1));
+    source.say("SET closed 1; SELECT 1; SET app:taken 1; ACL SETUSER app on >word ~app:* +@all");
+    let (node, place) = (&cluster.nodes[0], cluster.dir().join("place"));
+    let taken = [vec!["SELECT", "1"], vec!["SET", "app:taken", "2"]];
+    node.client().unwrap().pipeline(&taken).unwrap();
+    let import = format!(
+        "import scan redis://app:word@127.0.0.1:{} --resume {}",
+        source.port,
+        place.display()
+    );
+    expect(node, &format!("{import} --on-conflict fail"), 1, &["is there already"]);
+    expect(node, &import, 2, &["left out: 1", "closed"]);
 }
 
 #[test]
