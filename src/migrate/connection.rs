@@ -14,6 +14,8 @@ use super::{Endpoint, about};
 const CONNECT_MAX: Duration = Duration::from_secs(3);
 /// How long a server may be silent: Redis's `repl-timeout`.
 pub const SILENCE_MAX: Duration = Duration::from_secs(60);
+/// Of a reply to a node, which asks for no data.
+const BRIEF_BYTES_MAX: usize = 1 << 20;
 const READ_BYTES: usize = 64 << 10;
 
 pub trait Stream: Read + Write + Send {}
@@ -33,12 +35,21 @@ pub struct Connection {
 impl Connection {
     /// Connects, and logs in.
     pub fn open(endpoint: &Endpoint) -> io::Result<Self> {
-        Self::open_within(endpoint, SILENCE_MAX)
+        Self::log_in(endpoint, SILENCE_MAX, ReplyDecoder::default())
     }
 
-    /// The same with another limit for each reply.
+    /// The same for a node: each reply must come within a time, and be brief.
     pub fn open_within(endpoint: &Endpoint, silence_max: Duration) -> io::Result<Self> {
-        let mut connection = Self::connect(endpoint, silence_max).map_err(about(endpoint))?;
+        Self::log_in(endpoint, silence_max, ReplyDecoder::new(BRIEF_BYTES_MAX))
+    }
+
+    fn log_in(
+        endpoint: &Endpoint,
+        silence_max: Duration,
+        decoder: ReplyDecoder,
+    ) -> io::Result<Self> {
+        let mut connection =
+            Self::connect(endpoint, silence_max, decoder).map_err(about(endpoint))?;
         if let Some(password) = &endpoint.password {
             let login = endpoint.user.iter().chain([password]).map(|word| word.clone().into());
             let auth = request!["AUTH"].into_iter().chain(login).collect();
@@ -51,7 +62,11 @@ impl Connection {
         Ok(connection)
     }
 
-    fn connect(endpoint: &Endpoint, silence_max: Duration) -> io::Result<Self> {
+    fn connect(
+        endpoint: &Endpoint,
+        silence_max: Duration,
+        decoder: ReplyDecoder,
+    ) -> io::Result<Self> {
         let socket = dial(endpoint)?;
         socket.set_nodelay(true)?;
         socket.set_read_timeout(Some(silence_max))?;
@@ -60,7 +75,7 @@ impl Connection {
             name: endpoint.to_string(),
             stream: secure(endpoint, socket.try_clone()?)?,
             socket,
-            decoder: ReplyDecoder::default(),
+            decoder,
             input: BytesMut::new(),
             buffer: vec![0; READ_BYTES].into(),
         })

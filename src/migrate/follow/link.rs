@@ -45,7 +45,7 @@ pub fn open<'l>(
     log_time: Millis,
     is_wanted: &'l dyn Fn() -> bool,
 ) -> io::Result<(Answer, BufReader<Link<'l>>)> {
-    let mut connection = Connection::open(source)?;
+    let mut connection = Connection::open_within(source, SILENCE_MAX)?;
     check_clock(&mut connection, log_time)?;
     connection.ask(request!["REPLCONF", "capa", "eof", "capa", "psync2"])?;
     // Valkey gives the deadlines of fields only to who says that it is new enough; Redis refuses this.
