@@ -61,11 +61,14 @@ pub fn stop_writes(source: &Endpoint) -> io::Result<()> {
         )));
     }
     let connection = &mut Connection::open_within(source, ANSWER_MAX)?;
-    let needed = setting(connection, REPLICAS_NEEDED)? % TOO_MANY;
-    if setting(connection, REPLICA_LAG)? == 0 {
+    let counts = setting(connection, REPLICA_LAG)? != 0;
+    // A number that did not count must not begin to when this is taken back.
+    let needed = if counts { setting(connection, REPLICAS_NEEDED)? % TOO_MANY } else { 0 };
+    connection.ask(request!["CONFIG", "SET", REPLICAS_NEEDED, needed + TOO_MANY])?;
+    if !counts {
         connection.ask(request!["CONFIG", "SET", REPLICA_LAG, "10"])?;
     }
-    connection.ask(request!["CONFIG", "SET", REPLICAS_NEEDED, needed + TOO_MANY]).map(drop)
+    Ok(())
 }
 
 /// Takes that back. Returns whether it was so.
