@@ -24,7 +24,7 @@ impl Repository {
         old.retain(|name| owner_of(name).is_some_and(|id| id < oldest.id));
         self.delete(BACKUPS, old).await?;
 
-        let used = self.chunks_of(kept).await?;
+        let used = self.chunks_of(kept, newest).await?;
         let mut unused = self.list(FILES).await?;
         unused.retain(|it| !used.contains(it) && owner_of(it).is_some_and(|id| id < newest.id));
         self.delete(FILES, unused).await?;
@@ -34,12 +34,13 @@ impl Repository {
         self.delete(LOG, segments.map(|segment| segment.name()).collect()).await
     }
 
-    async fn chunks_of(&self, backups: &[Backup]) -> Result<BTreeSet<String>> {
+    async fn chunks_of(&self, backups: &[Backup], newest: &Backup) -> Result<BTreeSet<String>> {
         let mut chunks = BTreeSet::new();
         for backup in backups {
             let files = match self.manifest(backup.id).await {
-                // Nobody can restore it, or share its files.
-                Err(super::Error::Damaged { .. }) => Vec::new(),
+                // Nobody can restore it. But only the newest tells what backups share that were taken since
+                // the listing, and the pruning after one of those may have removed it.
+                Err(super::Error::Damaged { .. }) if backup != newest => Vec::new(),
                 manifest => manifest?.files,
             };
             for file in files {
