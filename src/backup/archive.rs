@@ -13,7 +13,7 @@ pub const SEGMENT_BYTES: usize = 4 << 20;
 pub(super) const LOG: &str = "log";
 const ARCHIVED: &str = "archived";
 
-/// The newest part of the log that is archived without a gap. Restores do not rely on it.
+/// The newest part of the log that is archived without a gap. Restores can do without it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Span {
     /// It goes on from a backup of this log index, or of a later one.

@@ -45,13 +45,15 @@ impl Repository {
     /// # Errors
     /// When it is in no backup and the archive does not lead there, or the location fails.
     pub async fn plan(&self, target: Target) -> Result<Plan> {
+        // Only this shows that the last segments are missing. It is written after them, so it is read before.
+        let noted = self.archived().await.ok().flatten().map(|span| span.last);
         let (backups, segments) = (self.usable(target.backup).await?, self.segments().await?);
         let ends = segments.iter().map(|it| it.last).chain(backups.iter().map(|it| it.index));
         let index = match target {
             Target { index: Some(index), .. } => index,
             Target { time_ms: Some(time), .. } => self.index_at(time, &backups, &segments).await?,
             Target { backup: Some(backup), before_flush: false, .. } => backup.index,
-            _ => ends.max().unwrap_or(0),
+            _ => ends.chain(noted).max().unwrap_or(0),
         };
         let (index, last) = match target.before_flush {
             true => self.last_flush(index, &segments).await.map(|(at, rest)| (at, Some(rest)))?,
@@ -114,6 +116,13 @@ impl Repository {
     async fn last_flush(&self, index: u64, all: &[Segment]) -> Result<(u64, Bytes)> {
         let mut segments = Vec::from_iter(all.iter().copied().filter(|it| it.first <= index));
         segments.sort_by_key(|segment| std::cmp::Reverse(segment.last));
+        // A gap may hide a later flush than any before it.
+        let mut lacking = index;
+        segments.retain(|segment| {
+            let adjoins = segment.last >= lacking;
+            lacking = if adjoins { lacking.min(segment.first.saturating_sub(1)) } else { lacking };
+            adjoins
+        });
         let mut read = stream::iter(segments).map(|it| self.entries(it)).buffered(REQUESTS_MAX);
         while let Some(entries) = read.try_next().await? {
             let mut entries = entries.iter().rev().filter(|entry| entry.index <= index);
@@ -122,8 +131,9 @@ impl Repository {
                 return Ok(found);
             }
         }
-        let text = format!("the archive has no FLUSHALL or FLUSHDB up to log index {index}");
-        Err(Error::OutOfReach(text))
+        Err(Error::OutOfReach(format!(
+            "the archive lacks log index {lacking}, and has no FLUSHALL or FLUSHDB after it up to {index}"
+        )))
     }
 }
 

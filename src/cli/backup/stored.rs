@@ -269,6 +269,10 @@ impl From<Error> for Failure {
 }
 
 fn time_ms(text: &str) -> Result<u64, String> {
+    // After a fraction of a second the library would pass over it.
+    if text.split_once('+').is_some_and(|(_, offset)| offset != "00:00") {
+        return Err("give the time in UTC".into());
+    }
     let time = humantime::parse_rfc3339_weak(text).map_err(|error| error.to_string())?;
     Ok(time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64)
 }
