@@ -2,6 +2,7 @@
 //!
 //! All that schedule and retention need is in the names of objects, so one listing tells it.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
@@ -103,7 +104,7 @@ impl Repository {
     /// # Errors
     /// When the location cannot be read.
     pub async fn backups(&self) -> Result<Vec<Backup>> {
-        let names = self.list(BACKUPS).await?;
+        let names = BTreeSet::from_iter(self.list(BACKUPS).await?);
         let check = |id: BackupId| {
             let marks = [(DAMAGED, Check::Damaged), (VERIFIED, Check::Verified)].into_iter();
             let mut found = marks.filter(|(mark, _)| names.contains(&format!("{id}.{mark}")));

@@ -35,9 +35,13 @@ impl Meter {
 
     /// Returns when so many more bytes may pass.
     pub(super) async fn pass(&self, bytes: u64) {
-        let cost_us = bytes.saturating_mul(1_000_000).checked_div((self.bytes_per_s)());
-        if let Some(cost) = cost_us.map(Duration::from_micros) {
+        let mut left = bytes;
+        // A second's worth at a time, so that a rate that was set far too low can be put right.
+        while let (1.., rate @ 1..) = (left, (self.bytes_per_s)()) {
+            let part = left.min(rate);
+            let cost = Duration::from_micros(part.saturating_mul(1_000_000) / rate);
             tokio::time::sleep_until(self.charge(cost).into()).await;
+            left -= part;
         }
         self.done.fetch_add(bytes, Relaxed);
     }

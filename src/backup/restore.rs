@@ -1,9 +1,9 @@
 //! Restoring: the files of a backup, checked by the digest of their state; then entries of the archive,
 //! applied by the keyspace as they were at first.
 
-use std::fs::File;
+use std::fs::{DirBuilder, File};
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{DirBuilderExt, FileExt};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -138,7 +138,8 @@ impl Repository {
 }
 
 fn create_with_room(dir: &Path, bytes: u64) -> io::Result<()> {
-    std::fs::create_dir(dir)?;
+    // It holds all data, decrypted, and may lie where others look.
+    DirBuilder::new().mode(0o700).create(dir)?;
     match Disk::of(dir).map(|disk| disk.free_bytes).filter(|free| *free < bytes) {
         Some(free) => Err(io::Error::other(format!("{bytes} bytes are needed, {free} are free"))),
         None => Ok(()),

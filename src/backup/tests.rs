@@ -8,7 +8,8 @@ use proto::log::v1::{Batch, Entry, Item, Request};
 use raft::{Committed, StateMachine, detached_record};
 use storage::{Options, Shared};
 
-use super::catalog::FILES;
+use super::archive::LOG;
+use super::catalog::{BACKUPS, FILES};
 use super::*;
 use crate::identity::Seed;
 use crate::keyspace::{Home, Keyspace};
@@ -132,6 +133,40 @@ async fn before_a_flush_is_after_what_came_before_it_in_its_entry() {
 }
 
 #[tokio::test]
+async fn no_earlier_state_is_taken_for_one_whose_segment_is_missing() {
+    let mut world = World::new();
+    world.write(&["SET a x"]);
+    world.backup().await;
+    for (index, line) in (2..).zip(["FLUSHALL", "SET b x", "FLUSHALL", "SET c x"]) {
+        world.write(&[line]);
+        world.archive(index, index).await;
+    }
+    let (repository, segments) = (&world.repository, world.repository.segments().await.unwrap());
+    let is_refused = async |it| matches!(repository.plan(it).await, Err(Error::OutOfReach(_)));
+    repository.delete(LOG, vec![segments[2].name()]).await.unwrap();
+    assert!(is_refused(Target { before_flush: true, ..Target::default() }).await);
+    assert_eq!(world.restore(Target { before_flush: true, ..at(3) }).await, Ok((2, 1)));
+    repository.delete(LOG, vec![segments[3].name()]).await.unwrap();
+    assert!(is_refused(Target::default()).await);
+}
+
+#[tokio::test]
+async fn no_chunk_is_pruned_without_the_newest_manifest() {
+    let mut world = World::new();
+    world.write(&["SET a x"]);
+    world.backup().await;
+    let (second, third) = (world.backup().await.0, world.backup().await.0);
+    // What a slow node finds that has listed the backups before the third was taken.
+    let (repository, manifest) = (&world.repository, world.repository.manifest(third).await);
+    repository.delete(BACKUPS, vec![third.to_string()]).await.unwrap();
+    repository.location.put(&repository.name(BACKUPS, second), Vec::new()).await.unwrap();
+    assert!(repository.prune(1).await.is_err());
+    let name = repository.name(BACKUPS, third);
+    repository.location.put_json(&name, &manifest.unwrap()).await.unwrap();
+    world.fetch(third).await.unwrap();
+}
+
+#[tokio::test]
 async fn backups_share_files_and_pruning_leaves_those_that_are_used() {
     let mut world = World::new();
     let noise: String = (0..50_000).map(|_| format!("{:08x}", rand::random::<u32>())).collect();
@@ -195,6 +230,13 @@ async fn a_meter_holds_its_rate() {
     let (meter, begun) = (Meter::new(|| 10_000), crate::clock::now());
     tokio::join!(meter.pass(300), meter.pass(300));
     assert!(begun.elapsed() >= Duration::from_millis(60));
+}
+
+#[tokio::test]
+async fn a_meter_heeds_a_new_rate_while_it_waits() {
+    let rates = parking_lot::Mutex::new(vec![1]);
+    let meter = Meter::new(move || rates.lock().pop().unwrap_or(0));
+    tokio::time::timeout(Duration::from_secs(60), meter.pass(1 << 20)).await.unwrap();
 }
 
 #[test]
