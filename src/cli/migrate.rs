@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 
+use clap::builder::RangedU64ValueParser;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 use ureq::http::Method;
@@ -61,7 +62,7 @@ enum Verb {
         #[arg(value_name = "URL")]
         target: Option<String>,
         /// Only so many keys of each database of each side
-        #[arg(long, value_name = "COUNT")]
+        #[arg(long, value_name = "COUNT", value_parser = RangedU64ValueParser::<usize>::new().range(1..))]
         sample: Option<usize>,
     },
 }
