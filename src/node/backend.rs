@@ -352,22 +352,28 @@ async fn ask(
         return (id, Asked { report, took: None });
     }
     let begun = crate::clock::now();
-    let report = ask_member(replica, id, node).await.and_then(|report| match report.node {
+    // Where the log has it: requests are not forwarded to a new address before.
+    let report = ask_soon(replica, node).await.and_then(|report| match report.node {
         found if found == id => Ok(report),
         found => Err(format!("node {found} answers at its address")),
     });
     (id, Asked { report, took: Some(begun.elapsed()) })
 }
 
-/// The report of whoever answers soon where a member is now: without a leader, the log does not learn of a move.
+/// The report of whoever answers soon at an address.
+pub(super) async fn ask_soon(replica: &Replica, node: &Node) -> Result<Report, String> {
+    let asked = tokio::time::timeout(REPORT_MAX, ask_remote(replica, node, 0));
+    asked.await.map_err(|_| "did not answer in time")?
+}
+
+/// The same where a member is now: without a leader, the log does not learn of a move.
 pub(super) async fn ask_member(
     replica: &Replica,
     id: NodeId,
     logged: &Node,
 ) -> Result<Report, String> {
     let node = Node { rpc: replica.consensus.rpc_of(id, logged), ..Node::default() };
-    let asked = tokio::time::timeout(REPORT_MAX, ask_remote(replica, &node, 0));
-    asked.await.map_err(|_| "did not answer in time")?
+    ask_soon(replica, &node).await
 }
 
 pub(super) async fn ask_remote(

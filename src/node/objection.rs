@@ -45,8 +45,7 @@ fn bar(server: &Server, replica: &Replica, barred: Barred) {
 async fn heed(server: &Server, replica: &Replica, claim: &Claim) {
     bar(server, replica, Barred::Claimed { cluster: claim.cluster.to_string(), node: claim.node });
     let node = Node { rpc: claim.from.clone(), ..Node::default() };
-    let asked = tokio::time::timeout(backend::REPORT_MAX, backend::ask_remote(replica, &node, 0));
-    if asked.await.is_ok_and(|report| report.is_ok_and(|report| report.gives_up(claim))) {
+    if backend::ask_soon(replica, &node).await.is_ok_and(|report| report.gives_up(claim)) {
         replica.consensus.drop_claim();
         replica.unbar();
         tracing::info!("the other cluster counts this address no more; this node serves again");
