@@ -341,12 +341,12 @@ row_backlog() {
   local requests
   requests=$(scaled 1000000)
   one_talus
-  with_backlog() {
-    redis-cli -p "$port" TALUS BACKLOG "$1" >/dev/null
-    benchmark "$port" set 50 16 "$requests"
-  }
-  ours() { with_backlog 268435456; }
-  theirs() { with_backlog 0; }
+  # Another node: one whose backlog was switched off is still busy removing it.
+  talus_node 1
+  await talus1 redis-cli -p $((port + 10)) ping
+  redis-cli -p "$port" TALUS BACKLOG 268435456 >/dev/null
+  ours() { benchmark "$port" set 50 16 "$requests"; }
+  theirs() { benchmark $((port + 10)) set 50 16 "$requests"; }
   compare 'SET 50 x pipeline 16 with a backlog of changes, and without' –
 }
 
