@@ -363,7 +363,7 @@ impl Keyspace {
             txn.set_author(item.author);
             let first_change = txn.touched().changes().len();
             let (reply, index) = self.apply_once(txn, item, budget)?;
-            if item.user == users::SERVER {
+            if item.requests.iter().any(|request| follow::is_step(&request.args)) {
                 self.heed_migration(txn)?;
             }
             if txn.records_effects() {

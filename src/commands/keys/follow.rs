@@ -44,6 +44,11 @@ pub fn is_on(view: &View<'_>) -> storage::Result<bool> {
     Ok(view.system(PROGRESS_ROW)?.is_some())
 }
 
+/// Whether a request may begin or end one.
+pub fn is_step(request: &[Bytes]) -> bool {
+    request.first().is_some_and(|name| name.eq_ignore_ascii_case(b"TALUS.FOLLOW"))
+}
+
 /// Its source and its progress.
 pub fn rows(view: &View<'_>) -> storage::Result<Option<(Bytes, Bytes)>> {
     let Some(source) = view.system(SOURCE_ROW)? else { return Ok(None) };
