@@ -10,6 +10,7 @@ RCLONE := $(CACHE)/rclone-$(RCLONE_VERSION)/bin/rclone
 DENY_VERSION := 0.19.0
 DENY := $(CACHE)/cargo-deny-$(DENY_VERSION)/bin/cargo-deny
 export CARGO_TARGET_DIR ?= $(CACHE)/target
+export PATH := $(CURDIR)/.cargo/unity:$(PATH)
 export TALUS_VALKEY ?= $(VALKEY)
 export TALUS_RCLONE ?= $(RCLONE)
 
