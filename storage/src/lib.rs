@@ -37,6 +37,7 @@ mod dead;
 mod digest;
 mod drain;
 mod effects;
+mod engine;
 mod error;
 mod expiry;
 mod fetch;
@@ -80,6 +81,7 @@ pub use collections::{
 };
 pub use digest::{Digest, Digester};
 pub use effects::{Effect, ExpiredField};
+pub use engine::{EngineStats, Level};
 pub use error::{Error, Fault, Result};
 pub use header::{Encoding, FieldDeadlines, Header, Kind};
 pub use limits::{Limit, Limits};

@@ -312,7 +312,20 @@ impl Rocks {
         of(Column::Meta) + of(Column::Chunks) + of(Column::Pages)
     }
 
-    fn estimate(&self, column: Column, name: &str) -> u64 {
+    /// What each column family says of a property that is a text.
+    pub fn texts(&self, name: &str) -> Vec<String> {
+        let of = |family| self.db.property_value_cf(self.named(family), name);
+        FAMILIES.iter().filter_map(|family| of(family).ok().flatten()).collect()
+    }
+
+    /// The level and the bytes of each current file.
+    pub fn files(&self) -> impl Iterator<Item = (usize, u64)> {
+        let files = self.db.live_files().unwrap_or_default().into_iter();
+        files.map(|file| (file.level as usize, file.size as u64))
+    }
+
+    /// A property of one column that is a number.
+    pub fn estimate(&self, column: Column, name: &str) -> u64 {
         self.db.property_int_value_cf(self.family(column), name).ok().flatten().unwrap_or(0)
     }
 
