@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -301,6 +302,16 @@ impl<S: StateMachine> Consensus<S> {
         &self,
         command: Bytes,
     ) -> impl Future<Output = Result<S::Reply, WriteError>> + Send + 'static + use<S> {
+        let written = self.write_timed(command);
+        async move { written.await.map(|(reply, _)| reply) }
+    }
+
+    /// The same, and the time from its being committed until it was applied.
+    pub fn write_timed(
+        &self,
+        command: Bytes,
+    ) -> impl Future<Output = Result<(S::Reply, Range<Instant>), WriteError>> + Send + 'static + use<S>
+    {
         let too_large = command.len() > self.0.options.command_bytes_max;
         let submitted = (!too_large).then(|| self.submit(command));
         let on_stage = Arc::clone(&self.0.on_stage);
@@ -308,9 +319,9 @@ impl<S: StateMachine> Consensus<S> {
             let (mut submission, answer) = submitted.ok_or(WriteError::TooLarge)?;
             submission.finish().await?;
             match answer.await {
-                Ok((Ok(response), applied)) => {
-                    on_stage(Stage::Reply, applied.elapsed());
-                    Ok(response.data)
+                Ok((Ok(response), applying)) => {
+                    on_stage(Stage::Reply, applying.end.elapsed());
+                    Ok((response.data, applying))
                 }
                 Ok((Err(ClientWriteError::ForwardToLeader(forward)), _)) => {
                     Err(WriteError::NotLeader { leader: forward.leader_id })
@@ -326,10 +337,9 @@ impl<S: StateMachine> Consensus<S> {
         let raft = self.0.raft.clone();
         let command = Command { bytes: command, proposed: Proposed::now() };
         // Without the runtime's budget, which could make a call yield and another overtake it.
-        let send =
-            unconstrained(
-                async move { raft.client_write_ff(command, Some(Responder(reply))).await },
-            );
+        let send = unconstrained(async move {
+            raft.client_write_ff(command, Some(Responder::new(reply))).await
+        });
         let mut send: Sending<S> = Box::pin(send);
         // The queue is first come, first served, also for whoever has to wait for room.
         let submission = match send.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
@@ -527,7 +537,7 @@ fn barrier<S: StateMachine>(
     Rounds { raft, applied, sender: sender.clone(), peers: peers.clone(), options }.start()
 }
 
-type Answer<S> = oneshot::Receiver<(openraft::raft::ClientWriteResult<Types<S>>, Instant)>;
+type Answer<S> = oneshot::Receiver<(openraft::raft::ClientWriteResult<Types<S>>, Range<Instant>)>;
 type Sending<S> = Pin<Box<dyn Future<Output = Result<(), Fatal<Types<S>>>> + Send>>;
 
 /// A command on its way into the queue of consensus.

@@ -6,6 +6,7 @@
 use std::cmp::Ordering;
 use std::fmt;
 use std::marker::PhantomData;
+use std::ops::Range;
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -167,13 +168,28 @@ impl<S: StateMachine> RaftTypeConfig for Types<S> {
 
 /// Takes the result of a write, and when there was one, to whoever waits for it. A dropped one
 /// leaves the outcome unknown.
-pub struct Responder<T>(pub(crate) oneshot::Sender<(T, Instant)>);
+pub struct Responder<T> {
+    answer: oneshot::Sender<(T, Range<Instant>)>,
+    committed: Option<Instant>,
+}
+
+impl<T> Responder<T> {
+    /// With the outcome goes the time from the commit until then.
+    pub(crate) fn new(answer: oneshot::Sender<(T, Range<Instant>)>) -> Self {
+        Self { answer, committed: None }
+    }
+}
 
 impl<S: StateMachine, T: Send + 'static> openraft::raft::responder::Responder<Types<S>, T>
     for Responder<T>
 {
+    fn on_commit(&mut self, _: LogId) {
+        self.committed = Some(Instant::now());
+    }
+
     fn on_complete(self, result: T) {
+        let now = Instant::now();
         // A client that went away needs no answer.
-        let _ = self.0.send((result, Instant::now()));
+        let _ = self.answer.send((result, self.committed.unwrap_or(now)..now));
     }
 }

@@ -57,7 +57,7 @@ impl<S: StateMachine> Inner<S> {
         let (reply, answer) = oneshot::channel();
         let write = self.raft().write(Command::from(command));
         let written = async {
-            let sent = write.with_leader(leader).responder(Responder(reply)).await;
+            let sent = write.with_leader(leader).responder(Responder::new(reply)).await;
             sent.map_err(|_| MembershipError::Stopped)?;
             match answer.await {
                 Ok((outcome, _)) => {
