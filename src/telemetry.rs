@@ -1,6 +1,6 @@
 //! What a node counts and measures, and the log for people.
 //!
-//! There is one set of numbers, `Metrics`. `/metrics`, INFO and the admin view all read it.
+//! There is one set of numbers, `Metrics`. `/metrics`, INFO and `/v1/stats` all read it.
 //! Recording is a relaxed addition to an atomic: no lock, no allocation, no name looked up.
 //!
 //! Invariants
@@ -9,22 +9,33 @@
 //! * What is counted only grows, as whoever computes rates from `/metrics` relies on. CONFIG RESETSTAT
 //!   remembers how far it was; only what Redis shows (INFO, LATENCY) is counted from there.
 
+pub mod big_keys;
 mod export;
 pub mod histogram;
+pub mod history;
+pub mod hot_keys;
 pub mod logging;
 pub mod rates;
 mod repeats;
 pub mod spikes;
 #[cfg(test)]
 mod tests;
+pub mod traces;
 
+use crate::clock::now;
+use big_keys::BigKeys;
+pub use export::{Family, Series, render};
 pub use histogram::Histogram;
+use history::History;
+use hot_keys::HotKeys;
 use parking_lot::Mutex;
 use rates::Rates;
 use spikes::{Event, Spikes};
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
-use std::time::Duration;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+use traces::Tracer;
 
 /// Only rises.
 #[derive(Debug, Default)]
@@ -58,28 +69,6 @@ impl Counter {
 
     fn reset(&self) {
         self.at_reset.store(self.get(), Relaxed);
-    }
-}
-
-/// Rises and falls.
-#[derive(Debug, Default)]
-#[repr(align(64))]
-pub struct Gauge(AtomicI64);
-
-impl Gauge {
-    /// Changes by `delta`; what it is then.
-    pub fn add(&self, delta: i64) -> i64 {
-        self.0.fetch_add(delta, Relaxed) + delta
-    }
-
-    /// What it is.
-    pub fn get(&self) -> i64 {
-        self.0.load(Relaxed)
-    }
-
-    /// Makes it `value`.
-    pub fn set(&self, value: i64) {
-        self.0.store(value, Relaxed);
     }
 }
 
@@ -181,14 +170,6 @@ group! {
 }
 
 group! {
-    /// How things are now.
-    Gauges of Gauge {
-        /// Clients connected
-        clients_connected,
-    }
-}
-
-group! {
     /// Where a write spends its time.
     WriteStages of Histogram {
         /// Waiting to be packed into an entry
@@ -215,8 +196,6 @@ group! {
         barrier,
         /// Executing it
         read,
-        /// Until the reply was written
-        reply,
         /// All of it
         total,
     }
@@ -237,41 +216,28 @@ pub struct CommandMetrics {
     pub failed: Counter,
 }
 
-/// One number that is looked up when it is asked for.
-pub struct Sample {
-    /// Without the prefix `talus_`.
-    pub name: &'static str,
-    /// What it says.
-    pub help: &'static str,
-    /// Names and values.
-    pub labels: Vec<(&'static str, String)>,
-    /// The number.
-    pub value: f64,
+/// What is recent is between one and two such times old.
+const RECENT: Duration = Duration::from_secs(10);
+
+/// The name of a key for people: its beginning, with escapes for what is not printable.
+pub fn shown(key: &[u8]) -> String {
+    const BYTES_MAX: usize = 128;
+    let end = if key.len() > BYTES_MAX { "..." } else { "" };
+    format!("{}{end}", key[..key.len().min(BYTES_MAX)].escape_ascii())
 }
 
-impl Sample {
-    /// A number without labels.
-    pub fn new(name: &'static str, help: &'static str, value: f64) -> Sample {
-        Sample { name, help, labels: Vec::new(), value }
-    }
+const OTHER_ERRORS: &str = "other";
 
-    /// Adds a label.
-    #[must_use]
-    pub fn label(mut self, name: &'static str, value: impl ToString) -> Sample {
-        self.labels.push((name, value.to_string()));
-        self
-    }
+/// The first word of an error, as in Redis; a script may make that anything.
+fn error_kind(text: &str) -> &str {
+    const BYTES_MAX: usize = 64;
+    text.split(' ').next().filter(|kind| kind.len() <= BYTES_MAX).unwrap_or(OTHER_ERRORS)
 }
-
-/// Says what is true when it is asked.
-pub type Source = Box<dyn Fn() -> Vec<Sample> + Send + Sync>;
 
 /// Everything a node counts and measures.
 pub struct Metrics {
     /// Counts.
     pub counters: Counters,
-    /// Levels.
-    pub gauges: Gauges,
     /// Where writes spend their time.
     pub write: WriteStages,
     /// Where reads spend their time.
@@ -282,8 +248,19 @@ pub struct Metrics {
     pub rates: Rates,
     /// What took long, and when.
     pub spikes: Spikes,
+    /// The keys that this node's clients read most often.
+    pub hot_reads: HotKeys,
+    /// Those that they write most often.
+    pub hot_writes: HotKeys,
+    /// The largest keys.
+    pub big_keys: BigKeys,
+    /// What has happened.
+    pub history: History,
+    /// None unless requests are traced.
+    pub tracer: Option<Arc<Tracer>>,
     errors: Mutex<BTreeMap<String, Counter>>,
-    sources: Mutex<Vec<Source>>,
+    /// When histograms aged the last two times.
+    aged: Mutex<[Instant; 2]>,
 }
 
 impl Metrics {
@@ -298,14 +275,18 @@ impl Metrics {
         };
         Metrics {
             counters: Counters::default(),
-            gauges: Gauges::default(),
             write: WriteStages::default(),
             read: ReadStages::default(),
             commands: commands.into_iter().map(command).collect(),
             rates: Rates::default(),
             spikes: Spikes::default(),
+            hot_reads: HotKeys::default(),
+            hot_writes: HotKeys::default(),
+            big_keys: BigKeys::default(),
+            history: History::default(),
+            tracer: None,
             errors: Mutex::default(),
-            sources: Mutex::default(),
+            aged: Mutex::new([now(); 2]),
         }
     }
 
@@ -339,14 +320,12 @@ impl Metrics {
         }
     }
 
-    /// A client was answered with the error `text`. Kinds are told apart by the first word, as
-    /// in Redis; beyond so many kinds, new ones are counted together. As counters never fall,
-    /// none is forgotten while the process runs.
+    /// A client was answered with the error `text`. Beyond so many kinds, new ones are counted together.
+    /// As counters never fall, none is forgotten while the process runs.
     pub fn error(&self, text: &str) {
         const KINDS_MAX: usize = 128;
-        const OTHER: &str = "other";
         self.counters.errors_replied.increment();
-        let kind = text.split(' ').next().unwrap_or_default();
+        let kind = error_kind(text);
         match kind {
             "BUSY" => self.counters.busy_replied.increment(),
             "UNCERTAIN" => self.counters.uncertain_replied.increment(),
@@ -358,7 +337,7 @@ impl Metrics {
             count.increment();
             return;
         }
-        let kind = if errors.len() < KINDS_MAX { kind } else { OTHER };
+        let kind = if errors.len() < KINDS_MAX { kind } else { OTHER_ERRORS };
         errors.entry(kind.to_owned()).or_default().increment();
     }
 
@@ -367,9 +346,25 @@ impl Metrics {
         self.errors.lock().iter().map(|(kind, count)| (kind.clone(), read(count))).collect()
     }
 
-    /// Asks `source` too whenever the numbers are read.
-    pub fn add_source(&self, source: Source) {
-        self.sources.lock().push(source);
+    /// Lets what is recent age; to be called every second.
+    pub fn end_second(&self) {
+        self.hot_reads.end_second();
+        self.hot_writes.end_second();
+        let mut aged = self.aged.lock();
+        if aged[1].elapsed() >= RECENT {
+            *aged = [aged[1], now()];
+            self.histograms().for_each(Histogram::age);
+        }
+    }
+
+    /// The time within which what is [`recent`](Histogram::recent) was recorded.
+    pub fn recent_time(&self) -> Duration {
+        self.aged.lock()[0].elapsed()
+    }
+
+    fn histograms(&self) -> impl Iterator<Item = &Histogram> {
+        let stages = self.write.all().chain(self.read.all()).map(|(_, _, times)| times);
+        stages.chain(self.commands.iter().map(|command| &command.time))
     }
 
     /// Takes a sample of the rates; to be called ten times a second.
@@ -388,9 +383,8 @@ impl Metrics {
     /// Counts and times of [`since_reset`](Counter::since_reset) begin here.
     pub fn reset(&self) {
         self.counters.all().for_each(|(_, _, counter)| counter.reset());
-        self.write.all().chain(self.read.all()).for_each(|(_, _, times)| times.reset());
+        self.histograms().for_each(Histogram::reset);
         for command in &self.commands {
-            command.time.reset();
             command.by_scripts.reset();
             command.rejected.reset();
             command.failed.reset();

@@ -238,7 +238,10 @@ fn snapshots() {
 fn the_cluster() {
     use node::forward_reply::Outcome;
     let (route, cluster) = (Some(route()), text("0123456789abcdef"));
-    check("node.ForwardRequest", node::ForwardRequest { route, batch: text("batch") });
+    let forwarded = node::ForwardRequest { route, batch: text("batch"), ..Default::default() };
+    check("node.ForwardRequest", forwarded);
+    let traces = text("sixteen of traceand span");
+    check("node.ForwardRequest-traces", node::ForwardRequest { traces, ..Default::default() });
     let reply = |outcome| node::ForwardReply { sequence: 9, outcome: Some(outcome) };
     check("node.ForwardReply-replies", reply(Outcome::Replies(text("+OK\r\n"))));
     check("node.ForwardReply-not-leader", reply(Outcome::NotLeader(0)));

@@ -2,10 +2,12 @@
 //!
 //! HTTP, gRPC and the command line all speak these types, so that a verb means the same on each.
 
+use super::alerts::Finding;
 use super::backup::{BackupView, Interval};
 use super::migration;
 use super::preflight::Preflight;
 use super::refusal::Refusal;
+use super::stats::{Event, Stats};
 use crate::backup::Job;
 use crate::commands::effects::{Page, Watch};
 use crate::commands::export::Format;
@@ -54,6 +56,12 @@ pub trait AdminBackend: Send + Sync + 'static {
     fn changes(&self, reader: Reader, watch: Watch) -> Answer<'_, Page>;
     /// All metrics in the text format of Prometheus.
     fn metrics(&self) -> String;
+    /// The numbers of all members; with the names of keys if the reader may list them all.
+    fn stats(&self, reader: Reader) -> Answer<'_, Stats>;
+    /// What has happened from a time on, the oldest first.
+    fn events(&self, since_ms: u64) -> Answer<'_, Vec<Event>>;
+    /// What is wrong with the cluster, the worst first.
+    fn alerts(&self) -> Answer<'_, Vec<Finding>>;
     /// The configuration of this node.
     fn settings(&self) -> Vec<Shown>;
     /// How the migration from another server is doing.
@@ -400,7 +408,7 @@ pub struct ClusterView {
     pub quorum: Quorum,
     /// Whether it works.
     pub health: Health,
-    /// 99 of 100 writes at the leader took at most so many microseconds.
+    /// 99 of 100 recent writes at the answering node took at most so many microseconds.
     pub commit_p99_us: Option<u64>,
     /// What an operator should look after although the cluster works, a sentence each.
     #[serde(default)]
@@ -516,7 +524,7 @@ pub fn open_members(members: &[MemberView]) -> Option<String> {
     (others_ask && !open.is_empty()).then(|| {
         let open = open.join(", node ");
         format!(
-            "no password is needed at node {open}, unlike elsewhere: set server.password there, too"
+            "no password is needed at node {open}, unlike elsewhere; set server.password there, too"
         )
     })
 }

@@ -10,6 +10,7 @@
 //! * Without the token or a user, only health and the description are told; all else only on this
 //!   machine, and only while there is no token.
 
+pub mod alerts;
 pub mod backend;
 pub mod backup;
 pub mod data;
@@ -19,6 +20,7 @@ pub mod migration;
 mod preflight;
 pub mod refusal;
 pub mod routes;
+pub mod stats;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -27,6 +29,7 @@ use crate::tls::Tls;
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::middleware::{from_fn, from_fn_with_state};
+use axum::routing::get;
 pub use backend::{Action, AdminBackend, ClusterFacts, ClusterView, DigestView, Done};
 use listener::{Limited, Peer};
 pub use preflight::Preflight;
@@ -63,10 +66,12 @@ impl Limits {
 
 /// All paths, answered by `backend`.
 pub fn router(backend: Arc<dyn AdminBackend>, limits: &Limits) -> Router {
+    let reader = from_fn_with_state(limits.clone(), gates::reader);
     let guarded = routes::guarded()
+        .route("/v1/stats", get(stats::stats).route_layer(reader.clone()))
         .route_layer(from_fn_with_state((limits.clone(), backend.clone()), gates::authorized))
         .route_layer(from_fn(gates::same_origin));
-    let data = data::routes(limits).route_layer(from_fn_with_state(limits.clone(), gates::reader));
+    let data = data::routes(limits).route_layer(reader);
     routes::open()
         .merge(guarded)
         .merge(data)

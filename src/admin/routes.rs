@@ -36,6 +36,8 @@ pub fn guarded() -> Router<Arc<dyn AdminBackend>> {
     Router::new()
         .route("/metrics", get(metrics))
         .route("/v1/cluster", get(cluster))
+        .route("/v1/alerts", get(super::alerts::alerts))
+        .route("/v1/events", get(super::stats::events))
         .route("/v1/members", post(add_learner))
         .route("/v1/members/{id}", delete(remove))
         .route("/v1/members/{id}/promote", post(promote))
@@ -70,6 +72,9 @@ pub fn guarded() -> Router<Arc<dyn AdminBackend>> {
         ready,
         metrics,
         cluster,
+        super::alerts::alerts,
+        super::stats::events,
+        super::stats::stats,
         add_learner,
         remove,
         promote,

@@ -146,6 +146,18 @@ impl AdminBackend for Fake {
         "# EOF\n".into()
     }
 
+    fn stats(&self, _: Reader) -> Answer<'_, stats::Stats> {
+        async { Ok(stats::Stats { members: Vec::new() }) }.boxed()
+    }
+
+    fn events(&self, _: u64) -> Answer<'_, Vec<stats::Event>> {
+        async { Ok(Vec::new()) }.boxed()
+    }
+
+    fn alerts(&self) -> Answer<'_, Vec<alerts::Finding>> {
+        async { Ok(Vec::new()) }.boxed()
+    }
+
     fn settings(&self) -> Vec<Shown> {
         Live::new(crate::config::Loaded::default()).show()
     }

@@ -109,7 +109,7 @@ impl Cluster {
         match &self.verb {
             Verb::Status { watch: Some(seconds) } => self.watch(&client, *seconds),
             Verb::Status { watch: None } => self.status(&client, table::status),
-            Verb::Health => self.status(&client, |view| table::sentence(view) + "\n"),
+            Verb::Health => self.status(&client, |view| view.sentence() + "\n"),
             Verb::Digest => self.digest(&client),
             Verb::Verify => self.verify(&client),
             Verb::Recover { is_confirmed } => {

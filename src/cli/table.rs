@@ -1,6 +1,6 @@
 //! The table of `talus cluster status`, and numbers as people read them.
 
-use crate::admin::backend::{ClusterView, Health, MemberView, Quorum, Role, State};
+use crate::admin::backend::{ClusterView, Health, MemberView, Role, State};
 use std::io::{IsTerminal, Write};
 
 const COLUMNS: [(&str, Align); 11] = [
@@ -74,7 +74,7 @@ fn row(view: &ClusterView, member: &MemberView) -> [String; 11] {
         format!("{:>2} {}", member.id, if here { "*" } else { " " }),
         member.resp.clone(),
         role_word(member.role).into(),
-        state_word(member.state).into(),
+        member.state.word().into(),
         known(member.term, |term| term.to_string()),
         known(member.applied, grouped),
         known(member.lag, short),
@@ -91,17 +91,6 @@ pub fn role_word(role: Role) -> &'static str {
         Role::Voter => "voter",
         Role::Learner => "learner",
         Role::Replica => "replica",
-    }
-}
-
-pub fn state_word(state: State) -> &'static str {
-    match state {
-        State::Healthy => "healthy",
-        State::CatchingUp => "catching up",
-        State::Drained => "drained",
-        State::Unreachable => "unreachable",
-        State::Refused => "refused",
-        State::Diverged => "DIVERGED",
     }
 }
 
@@ -153,31 +142,6 @@ fn next(view: &ClusterView) -> Option<String> {
     let learner =
         |member: &&MemberView| member.role == Role::Learner && member.state == State::Healthy;
     member(learner).map(|learner| format!("`talus cluster promote {}`", learner.id))
-}
-
-/// How the cluster is, in one sentence.
-pub fn sentence(view: &ClusterView) -> String {
-    let members = view.members.len();
-    let is_away = |state: State| !state.takes_part() || state == State::Drained;
-    let away = view.members.iter().filter(|member| is_away(member.state)).count();
-    let behind = view.members.iter().filter(|member| member.state == State::CatchingUp).count();
-    let quorum = &view.quorum;
-    match view.health {
-        Health::Healthy => {
-            format!("healthy: {members} of {members} nodes, can lose {}", quorum.spare)
-        }
-        Health::Degraded => {
-            let spare = quorum.spare;
-            format!(
-                "degraded: {away} of {members} nodes away, {behind} catching up, can lose {spare}"
-            )
-        }
-        Health::NoQuorum if quorum.holds() => "no leader yet".into(),
-        Health::NoQuorum => {
-            let Quorum { reachable, voters, needed, .. } = quorum;
-            format!("no quorum: {reachable} of {voters} voters there, {needed} needed")
-        }
-    }
 }
 
 /// `481022` as `481 022`.

@@ -183,7 +183,7 @@ fn what_to_do_next() {
 #[test]
 fn health_in_one_sentence() {
     use State::{CatchingUp, Healthy, Unreachable};
-    let of = |states: &[State]| table::sentence(&view(states, |_| ()));
+    let of = |states: &[State]| view(states, |_| ()).sentence();
     assert_eq!(of(&[Healthy; 3]), "healthy: 3 of 3 nodes, can lose 1");
     let degraded = "degraded: 1 of 3 nodes away, 1 catching up, can lose 0";
     assert_eq!(of(&[Healthy, Unreachable, CatchingUp]), degraded);

@@ -1,27 +1,39 @@
-//! `talus top`: how busy the members are, drawn again and again.
+//! `talus top`: how busy the members are, how fast, and with which keys, drawn again and again.
 
 use super::cluster::Remote;
 use super::failure::Failure;
-use super::table::{self, Align, known, short, size};
+use super::table::{self, Align, known, short, size, time};
 use crate::admin::backend::{ClusterView, Load, MemberView};
+use crate::admin::stats::{HotKey, Latency, NodeStats, Stats};
 use clap::Args;
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::time::Duration;
 use ureq::http::Method;
 
-const COLUMNS: [(&str, Align); 11] = [
+const COLUMNS: [(&str, Align); 13] = [
     ("NODE", Align::Right),
     ("ADDRESS", Align::Left),
     ("ROLE", Align::Left),
     ("STATE", Align::Left),
     ("COMMANDS/s", Align::Right),
     ("ERRORS/s", Align::Right),
+    ("READ P99", Align::Right),
+    ("WRITE P99", Align::Right),
     ("CLIENTS", Align::Right),
     ("LAG", Align::Right),
     ("KEYS", Align::Right),
     ("MEMORY", Align::Right),
     ("DISK", Align::Right),
 ];
+
+const HOT_COLUMNS: [(&str, Align); 4] = [
+    ("READS/s", Align::Right),
+    ("WRITES/s", Align::Right),
+    ("DB", Align::Right),
+    ("HOT KEY", Align::Left),
+];
+const HOT_KEYS_MAX: usize = 10;
 
 #[derive(Args)]
 pub struct Top {
@@ -44,7 +56,11 @@ impl Top {
                 std::thread::sleep(Duration::from_secs(self.interval.max(1)));
             }
             let now = client.ask(Method::GET, "/v1/cluster", None);
-            let text = now.as_ref().map_or_else(Failure::lines, |now| frame(now, before.as_ref()));
+            // An older version has none.
+            let stats = now.is_ok().then(|| client.ask(Method::GET, "/v1/stats", None).ok());
+            let stats = by_member(stats.flatten());
+            let text =
+                now.as_ref().map_or_else(Failure::lines, |now| frame(now, before.as_ref(), &stats));
             before = now.ok();
             if !table::redraw(&text) {
                 break;
@@ -54,15 +70,57 @@ impl Top {
     }
 }
 
-/// Rates are those since `before`.
-fn frame(now: &ClusterView, before: Option<&ClusterView>) -> String {
-    let load_before = |id| before?.members.iter().find(|member| member.id == id)?.load;
-    let rows = now.members.iter().map(|member| row(member, load_before(member.id))).collect();
-    let (sentence, members) = (table::sentence(now), table::print(&COLUMNS, rows));
-    format!(" cluster \"{}\" · {sentence}\n{members}{}", now.name, table::busy(now))
+fn by_member(stats: Option<Stats>) -> BTreeMap<u64, NodeStats> {
+    let members = stats.into_iter().flat_map(|stats| stats.members);
+    members.filter_map(|member| Some((member.id, member.stats?))).collect()
 }
 
-fn row(member: &MemberView, before: Option<Load>) -> Vec<String> {
+/// Rates of members are those since `before`.
+fn frame(
+    now: &ClusterView,
+    before: Option<&ClusterView>,
+    stats: &BTreeMap<u64, NodeStats>,
+) -> String {
+    let load_before = |id| before?.members.iter().find(|member| member.id == id)?.load;
+    let rows = now.members.iter().map(|it| row(it, load_before(it.id), stats.get(&it.id)));
+    let (sentence, members) = (now.sentence(), table::print(&COLUMNS, rows.collect()));
+    format!(
+        " cluster \"{}\" · {sentence}\n{members}{}{}",
+        now.name,
+        table::busy(now),
+        hot_keys(stats)
+    )
+}
+
+/// Of all members together. Keys whose names are withheld cannot be told apart, and count as one.
+fn hot_keys(stats: &BTreeMap<u64, NodeStats>) -> String {
+    let mut rates: BTreeMap<_, [u64; 2]> = BTreeMap::new();
+    for node in stats.values() {
+        for (column, keys) in [&node.hot_reads, &node.hot_writes].into_iter().enumerate() {
+            for HotKey { db, key, per_second } in keys {
+                let key = key.as_deref().unwrap_or("(names are for who may read all keys)");
+                rates.entry((db, key)).or_default()[column] += *per_second as u64;
+            }
+        }
+    }
+    let mut rates = Vec::from_iter(rates);
+    rates.sort_by_key(|(_, [reads, writes])| std::cmp::Reverse(reads + writes));
+    let rows = rates.iter().take(HOT_KEYS_MAX).map(|((db, key), [reads, writes])| {
+        vec![short(*reads), short(*writes), db.to_string(), key.to_string()]
+    });
+    if rates.is_empty() {
+        String::new()
+    } else {
+        format!("\n{}", table::print(&HOT_COLUMNS, rows.collect()))
+    }
+}
+
+fn recent_p99_us(stages: &[Latency]) -> Option<u64> {
+    let total = stages.iter().find(|stage| stage.name == "total")?.recent;
+    (total.count > 0).then_some(total.p99_us as u64)
+}
+
+fn row(member: &MemberView, before: Option<Load>, stats: Option<&NodeStats>) -> Vec<String> {
     // None over a restart.
     let rate = |count: fn(Load) -> u64| {
         let (now, before) = member.load.zip(before)?;
@@ -73,9 +131,11 @@ fn row(member: &MemberView, before: Option<Load>) -> Vec<String> {
         member.id.to_string(),
         member.resp.clone(),
         table::role_word(member.role).into(),
-        table::state_word(member.state).into(),
+        member.state.word().into(),
         known(rate(|load| load.commands), short),
         known(rate(|load| load.errors), short),
+        known(stats.and_then(|it| recent_p99_us(&it.read_stages)), time),
+        known(stats.and_then(|it| recent_p99_us(&it.write_stages)), time),
         known(member.load.map(|load| load.clients), short),
         known(member.lag, short),
         known(member.keys, short),
@@ -88,10 +148,11 @@ fn row(member: &MemberView, before: Option<Load>) -> Vec<String> {
 mod tests {
     use super::*;
     use crate::admin::backend::State;
+    use crate::admin::stats::Times;
     use crate::admin::tests::facts;
 
     #[test]
-    fn rates_go_by_the_clock_of_each_node_and_not_over_its_restart() {
+    fn rates_go_by_the_clock_of_each_node_and_hot_keys_are_added_up() {
         let view = |loads: [(u64, u64); 2]| {
             let mut view = ClusterView::from(facts(&[State::Healthy; 2]));
             for (member, (uptime_ms, commands)) in view.members.iter_mut().zip(loads) {
@@ -101,12 +162,23 @@ mod tests {
             }
             view
         };
-        let text = frame(&view([(3000, 5100), (400, 9)]), Some(&view([(1000, 100), (9000, 0)])));
+        let hot = |key: &str, per_second| HotKey { db: 0, key: Some(key.into()), per_second };
+        let recent = Times { count: 1, p99_us: 2100.0, ..Times::default() };
+        let write_stages = vec![Latency { name: "total".into(), recent, ..Latency::default() }];
+        let hot_reads = vec![hot("cart", 900.0), hot("user", 800.0)];
+        let first = NodeStats { write_stages, hot_reads, ..NodeStats::default() };
+        let second = NodeStats { hot_writes: vec![hot("user", 300.0)], ..NodeStats::default() };
+        let (now, before) = (view([(3000, 5100), (400, 9)]), view([(1000, 100), (9000, 0)]));
+        let text = frame(&now, Some(&before), &[(1, first), (2, second)].into());
         let expected = [
             " cluster \"default\" · healthy: 2 of 2 nodes, can lose 0",
-            " NODE  ADDRESS        ROLE    STATE    COMMANDS/s  ERRORS/s  CLIENTS  LAG  KEYS  MEMORY   DISK",
-            "    1  10.0.0.1:6379  leader  healthy        2.5k         0        7    0     5   1 GiB  1 MiB",
-            "    2  10.0.0.2:6379  voter   healthy           –         –        7    0     5   1 GiB  1 MiB",
+            " NODE  ADDRESS        ROLE    STATE    COMMANDS/s  ERRORS/s  READ P99  WRITE P99  CLIENTS  LAG  KEYS  MEMORY   DISK",
+            "    1  10.0.0.1:6379  leader  healthy        2.5k         0         –     2.1 ms        7    0     5   1 GiB  1 MiB",
+            "    2  10.0.0.2:6379  voter   healthy           –         –         –          –        7    0     5   1 GiB  1 MiB",
+            "",
+            " READS/s  WRITES/s  DB  HOT KEY",
+            "     800       300   0  user",
+            "     900         0   0  cart",
         ];
         assert_eq!(text.lines().collect::<Vec<_>>(), expected);
     }

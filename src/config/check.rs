@@ -22,6 +22,7 @@ const CHECKS: &[fn(&Config) -> Option<Problem>] = &[
     batches,
     memory,
     certificates,
+    trace,
 ];
 
 fn problem(wrong: bool, message: impl Into<String>, help: impl Into<String>) -> Option<Problem> {
@@ -124,6 +125,13 @@ fn memory(config: &Config) -> Option<Problem> {
 
 /// With less, not even the write buffers find room.
 const MEMORY_BYTES_MIN: u64 = 32 << 20;
+
+fn trace(config: &Config) -> Option<Problem> {
+    let is_http = |url: url::Url| ["http", "https"].contains(&url.scheme());
+    let is_wrong = !url::Url::parse(&config.trace.url()?).is_ok_and(is_http);
+    let message = format!("trace.endpoint: '{}' is no URL of HTTP", config.trace.endpoint);
+    problem(is_wrong, message, "as in http://localhost:4318")
+}
 
 fn certificates(config: &Config) -> Option<Problem> {
     const HELP: &str = "`talus tls init` makes a CA and certificates";

@@ -486,4 +486,20 @@ settings! {
         /// Requests, and stages of writes, that took at least this long are kept for LATENCY; 0 keeps none.
         spike_threshold_ms: Millis = "0" .redis("latency-monitor-threshold").live();
     }
+    /// Traces of requests, for OpenTelemetry. Set the endpoint on all nodes.
+    trace: Trace {
+        /// The collector's URL for OTLP over HTTP, such as `http://localhost:4318`; empty: nothing is traced.
+        endpoint: String = "";
+        /// One request in so many is traced; those of a pipeline that are carried out together count as one.
+        one_in: u32 = "1000" .within(1, 1_000_000_000).live();
+    }
+}
+
+impl Trace {
+    /// Where spans are sent, if anywhere.
+    pub fn url(&self) -> Option<String> {
+        const PATH: &str = "/v1/traces";
+        let base = self.endpoint.trim_end_matches('/').trim_end_matches(PATH);
+        (!base.is_empty()).then(|| format!("{base}{PATH}"))
+    }
 }

@@ -16,12 +16,14 @@ use storage::SLOTS;
 
 use super::orders::{self, Order};
 use super::service::ask_digest;
-use super::{backup, changes, data, recovery, verify};
+use super::{backup, changes, data, recovery, stats, verify};
+use crate::admin::alerts::{self, Finding};
 use crate::admin::backend::{
     Answer, Load, Login, MemberView, Reader, Right, Role, State, open_members,
 };
 use crate::admin::backup::{BackupView, Interval};
 use crate::admin::refusal::Code;
+use crate::admin::stats::{Event, Stats};
 use crate::admin::{
     Action, AdminBackend, ClusterFacts, ClusterView, DigestView, Done, Preflight, Refusal,
 };
@@ -177,12 +179,7 @@ impl AdminBackend for Backend {
     }
 
     fn ready(&self) -> Result<(), String> {
-        let replica = self.server.replica.load();
-        stay(&replica).map_err(|barred| barred.message)?;
-        if replica.is_drained() {
-            return Err("this node is drained".into());
-        }
-        replica.consensus.contact().map_err(|lost| lost.to_string())
+        self.server.replica.load().readiness()
     }
 
     fn cluster(&self) -> Answer<'_, ClusterView> {
@@ -255,7 +252,28 @@ impl AdminBackend for Backend {
     }
 
     fn metrics(&self) -> String {
-        self.server.telemetry.render()
+        self.server.metrics()
+    }
+
+    fn stats(&self, reader: Reader) -> Answer<'_, Stats> {
+        Box::pin(async move {
+            stay(&self.server.replica.load())?;
+            Ok(stats::gather(&self.server, &reader).await)
+        })
+    }
+
+    fn events(&self, since_ms: u64) -> Answer<'_, Vec<Event>> {
+        Box::pin(async move { Ok(stats::history(&self.server, since_ms).await) })
+    }
+
+    fn alerts(&self) -> Answer<'_, Vec<Finding>> {
+        Box::pin(async move {
+            // As they were listed last: this may be asked every second.
+            let known = self.server.backups.known.lock().clone();
+            let is_any_verified = known.backups.as_ref().map(|_| known.verified_ms().is_some());
+            let backups = is_any_verified.map(|is| alerts::backups("no backup is verified", is));
+            Ok(alerts::of(alerts::judge(&self.cluster().await?).into_iter().chain(backups)))
+        })
     }
 
     fn settings(&self) -> Vec<Shown> {
@@ -322,16 +340,20 @@ fn warnings<'a>(reports: impl Iterator<Item = &'a Report> + Clone, status: &Stat
     let doubles: BTreeSet<NodeId> = reports.clone().flat_map(|it| it.doubles.clone()).collect();
     let double = |id: &NodeId| {
         format!(
-            "two data directories have the identity of node {id}, and one of them was refused: \
+            "two data directories have the identity of node {id}, and one of them was refused; \
              remove the node, and let it join again with an empty --data-dir"
         )
     };
     let doubles = doubles.iter().filter(|id| status.members.contains_key(*id)).map(double);
-    reports.flat_map(|it| it.barred.iter().chain(&it.warnings)).cloned().chain(doubles).collect()
+    let of_member = |it: &Report| {
+        let barred = it.barred.iter().map(|why| format!("{why}; its log says what to do"));
+        Vec::from_iter(barred.chain(it.warnings.clone()))
+    };
+    reports.flat_map(of_member).chain(doubles).collect()
 }
 
 fn commit_p99_us(server: &Server) -> Option<u64> {
-    let times = server.telemetry.write.total.snapshot();
+    let times = server.telemetry.write.total.recent();
     times.percentile(99.0).map(|time| time.as_micros() as u64)
 }
 

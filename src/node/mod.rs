@@ -27,8 +27,8 @@ mod reclaim;
 mod recovery;
 mod removal;
 mod row_price;
-mod samples;
 mod service;
+mod stats;
 mod status;
 mod verify;
 
@@ -46,6 +46,7 @@ use crate::config::Live;
 use crate::config::files::CLIENTS_MIN;
 use crate::identity::DataDir;
 use crate::server::{self, Control, FirstUsers, Server};
+use crate::telemetry::traces::Tracer;
 use crate::telemetry::{self, Metrics, logging};
 use crate::tls::Tls;
 
@@ -107,11 +108,15 @@ async fn serve(live: Live, original_is_gone: bool) -> Result<(), Failure> {
     let first_users = FirstUsers::read(&live).map_err(Failure::new)?;
     let tls = Tls::open(live.clone()).map_err(Failure::new)?;
     let backup_location = backup::location(&config)?;
+    let tracer =
+        Tracer::start(&live).map_err(|why| Failure::new(format!("trace.endpoint: {why}")))?;
     // Ports before files: a taken port must not leave a trace.
     let sockets = Sockets::bind(&config)?;
     let data = DataDir::open(config.node.data_dir.as_ref()).map_err(data_failure)?;
     disk::release_reserve_if_needed(&config, false);
-    let telemetry = Arc::new(Metrics::new(crate::commands::names()));
+    let mut telemetry = Metrics::new(crate::commands::names());
+    telemetry.tracer = tracer;
+    let telemetry = Arc::new(telemetry);
     let (control, requests) = Control::channel();
     let parts =
         Parts::start(live.clone(), Arc::clone(&tls), Arc::clone(&telemetry), data, sockets.rpc)?;
@@ -120,7 +125,6 @@ async fn serve(live: Live, original_is_gone: bool) -> Result<(), Failure> {
     let server =
         Server::new(live.clone(), tls, telemetry, replica, observers, threads, control.clone());
     let server = Arc::new(server);
-    server.telemetry.add_source(samples::source(&server));
     disk::start(&server);
     backup::start(&server, backup_location);
     parts.serve_nodes(&server);
@@ -130,6 +134,7 @@ async fn serve(live: Live, original_is_gone: bool) -> Result<(), Failure> {
     tokio::spawn(server::watch_users(Arc::clone(&server)));
     tokio::spawn(server::invalidate_while_cut_off(Arc::clone(&server)));
     tokio::spawn(server::follow_members_for_monitors(Arc::clone(&server)));
+    tokio::spawn(server::watch_big_keys(Arc::clone(&server)));
     tokio::spawn(row_price::run(Arc::clone(&server)));
     tokio::spawn(server::sweep_regularly(Arc::clone(&server)));
     tokio::spawn(server::watch_restrictions(Arc::clone(&server)));

@@ -18,7 +18,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{backend, backup, changes, service, verify};
+use super::{backend, backup, changes, service, stats, verify};
 use crate::admin::backup::Interval;
 use crate::admin::{Action, Code, Refusal};
 use crate::backup::Task;
@@ -50,12 +50,17 @@ pub(super) enum Order {
     BackupJob,
     /// To the leader: set how often one is taken.
     ScheduleBackups { interval: Interval },
+    /// Say your numbers.
+    Stats,
+    /// Say what has happened to your machine from a time on, and to the topology within a span.
+    Events { since_ms: u64, topology_ms: Range<u64> },
 }
 
 impl Order {
     /// How long its answer is waited for.
     fn limit(&self) -> Duration {
         Duration::from_secs(match self {
+            Self::Stats | Self::Events { .. } => 1,
             Self::Drain { .. } | Self::Digest { .. } => 10,
             Self::Backup { .. } | Self::BackupJob => 10,
             Self::ScheduleBackups { .. } => 45,
@@ -146,6 +151,10 @@ fn carry_out(server: &Arc<Server>, order: Order) -> BoxFuture<'_, Result<Value, 
             Order::BackupJob => return Ok(json!(backup::own_job(server)?)),
             Order::ScheduleBackups { interval } => {
                 return Ok(json!(backup::set_schedule(server, interval).await?));
+            }
+            Order::Stats => return Ok(json!(stats::own(server))),
+            Order::Events { since_ms, topology_ms } => {
+                return Ok(json!(stats::own_events(server, since_ms, &topology_ms)));
             }
             Order::Condemn { place } => {
                 take_out(server, &replica, |marks| marks.diverged = Some(place)).await?;

@@ -253,6 +253,13 @@ pub(super) fn silent_leader(leader: &Node) -> Refusal {
     no_leader(format!("the last known leader, at {}, does not answer", leader.resp))
 }
 
+const OLDER: &str = "runs an older version, which cannot do this";
+
+/// Whether a member did not understand what it was asked.
+pub(super) fn is_older(refusal: &Refusal) -> bool {
+    refusal.message.ends_with(OLDER)
+}
+
 /// What a member says to an administrative request; `silent` if it cannot be asked.
 pub(super) async fn call<T: DeserializeOwned>(
     replica: &Replica,
@@ -271,8 +278,7 @@ pub(super) async fn call<T: DeserializeOwned>(
     let reply = match tokio::time::timeout(limit, client.admin(request)).await {
         Ok(Ok(reply)) => reply.into_inner(),
         Ok(Err(status)) if status.code() == tonic::Code::InvalidArgument => {
-            let older = about(Code::Conflict, "runs an older version, which cannot do this");
-            return Err(older.help("upgrade it first"));
+            return Err(about(Code::Conflict, OLDER).help("upgrade it first"));
         }
         Ok(Err(status)) => return Err(unreachable(status.message().to_owned())),
         Err(_) => return Err(about(Code::Timeout, "did not answer in time")),

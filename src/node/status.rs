@@ -31,13 +31,15 @@ pub(super) async fn announce(server: &Server, begun: Duration, addresses: &Addre
     Started::of(server, begun + waited.elapsed(), addresses).announce();
 }
 
-/// Takes note of memory, from which INFO's peak is made, and of what the store has counted.
+/// Takes note of memory, from which INFO's peak is made, and of what the store has counted; lets what is
+/// recent age.
 pub(super) async fn observe(server: Arc<Server>) {
     let mut ticks = tokio::time::interval(Duration::from_secs(1));
     loop {
         ticks.tick().await;
         server.memory.note();
         server.update_counters();
+        server.telemetry.end_second();
     }
 }
 

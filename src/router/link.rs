@@ -17,13 +17,17 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::transport::Channel;
 
 use super::Inner;
-use super::outbox::Verdict;
+use super::outbox::{Shipment, Verdict};
+use crate::telemetry::traces::Parent;
+
+/// So many traces of one batch go on at the leader.
+pub const TRACES_MAX: usize = 64;
 
 /// An open stream to one leader. Dropping it closes the stream.
 pub struct Link {
     epoch: u64,
     /// Unbounded in type only: the outbox keeps few batches in flight.
-    batches: mpsc::UnboundedSender<(u64, Bytes)>,
+    batches: mpsc::UnboundedSender<Shipment>,
 }
 
 impl Link {
@@ -47,22 +51,23 @@ impl Link {
     }
 
     /// Sends a batch; a broken stream reports itself to the router.
-    pub fn send(&self, sequence: u64, batch: Bytes) {
-        let _ = self.batches.send((sequence, batch));
+    pub fn send(&self, shipment: Shipment) {
+        let _ = self.batches.send(shipment);
     }
 }
 
 /// The batches as the connection takes them.
 fn departures(
-    waiting: impl Stream<Item = (u64, Bytes)> + Send + 'static,
+    waiting: impl Stream<Item = Shipment> + Send + 'static,
     route: Route,
     epoch: u64,
     router: &Weak<Inner>,
 ) -> impl Stream<Item = ForwardRequest> + Send + 'static {
     let router = Weak::clone(router);
-    waiting.filter_map(move |(sequence, batch)| {
+    waiting.filter_map(move |Shipment { sequence, batch, traces, .. }| {
         let departs = router.upgrade().is_some_and(|router| router.depart(sequence, epoch));
-        let request = ForwardRequest { route: Some(route.clone()), batch };
+        let traces = traces.iter().take(TRACES_MAX).flat_map(Parent::ids).collect();
+        let request = ForwardRequest { route: Some(route.clone()), batch, traces };
         ready(departs.then_some(request))
     })
 }

@@ -35,6 +35,7 @@ use tokio::sync::oneshot;
 use crate::clock::LogClock;
 use crate::keyspace::Keyspace;
 use crate::telemetry::Metrics;
+use crate::telemetry::traces::Parent;
 use crate::threads::Threads;
 use link::Link;
 use outbox::{Outbox, Route, Verdict};
@@ -136,12 +137,17 @@ impl Router {
         Self { inner }
     }
 
-    /// Hands over commands of one connection; their replies come in the same order.
+    /// Hands over commands of one connection; their replies come in the same order. Their way is a part of
+    /// `trace`, if there is one.
     ///
     /// # Errors
     /// `BUSY` when too much is waiting, `CLUSTERDOWN` when it is closed: nothing was proposed.
-    pub fn submit(&self, items: &[Item]) -> Result<oneshot::Receiver<Vec<Reply>>, ReplyError> {
-        let answer = self.inner.accept(items)?;
+    pub fn submit(
+        &self,
+        items: &[Item],
+        trace: Option<&Parent>,
+    ) -> Result<oneshot::Receiver<Vec<Reply>>, ReplyError> {
+        let answer = self.inner.accept(items, trace)?;
         if !self.inner.is_due.swap(true, Ordering::AcqRel) {
             self.inner.home().spawn(send_soon(Arc::clone(&self.inner)));
         }
@@ -187,13 +193,14 @@ impl Inner {
     fn accept(
         self: &Arc<Self>,
         items: &[Item],
+        trace: Option<&Parent>,
     ) -> Result<oneshot::Receiver<Vec<Reply>>, ReplyError> {
         // Locked first: whoever closes the router and finds the outbox empty knows that it stays so.
         let mut outbox = self.outbox.lock();
         if self.is_closed.load(Ordering::Relaxed) {
             return Err(ReplyError::ClusterDown(CLOSED.into()));
         }
-        let answer = outbox.accept(items, Instant::now())?;
+        let answer = outbox.accept(items, trace, Instant::now())?;
         if outbox.waiting_commands() >= ENOUGH_COMMANDS {
             self.pump(&mut outbox);
         }
@@ -210,7 +217,8 @@ impl Inner {
                         sequence: shipment.sequence,
                         epoch: shipment.epoch,
                     };
-                    self.packer.push(shipment.batch, shipment.commands, shipment.since, done);
+                    let outbox::Shipment { batch, commands, since, traces, .. } = shipment;
+                    self.packer.push(batch, commands, since, traces, done);
                 }
                 Route::Remote(leader) => self.forward(leader, shipment),
             }
@@ -224,7 +232,7 @@ impl Inner {
         }
         if let Some(link) = link.as_ref() {
             self.telemetry.counters.requests_forwarded.add(shipment.commands as u64);
-            link.send(shipment.sequence, shipment.batch);
+            link.send(shipment);
         }
     }
 

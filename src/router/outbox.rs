@@ -12,6 +12,7 @@ use resp::{Reply, ReplyError};
 use tokio::sync::oneshot;
 
 use super::RouterLimits;
+use crate::telemetry::traces::{Parent, Span};
 
 /// Where batches go.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -54,6 +55,8 @@ pub struct Shipment {
     pub commands: usize,
     /// When the first of them was handed over.
     pub since: Instant,
+    /// The traces that some of them belong to.
+    pub traces: Vec<Parent>,
 }
 
 /// The writes of one connection that were handed over together.
@@ -65,6 +68,7 @@ struct Ticket {
     answer: oneshot::Sender<Vec<Reply>>,
     since: Instant,
     deadline: Instant,
+    trace: Option<Box<Parent>>,
 }
 
 /// A batch from its first sending until its answer.
@@ -79,6 +83,8 @@ struct Flight {
     departed: bool,
     /// Some sending of it may have been proposed.
     perhaps_proposed: bool,
+    /// Of its last sending to another node, one for each trace.
+    forwards: Vec<Span>,
 }
 
 /// All writes of this node that are not answered yet.
@@ -136,6 +142,7 @@ impl Outbox {
     pub fn accept(
         &mut self,
         items: &[Item],
+        trace: Option<&Parent>,
         now: Instant,
     ) -> Result<oneshot::Receiver<Vec<Reply>>, ReplyError> {
         if self.bytes() >= self.limits.waiting_bytes_max {
@@ -151,6 +158,7 @@ impl Outbox {
             answer,
             since: now,
             deadline: now + self.limits.timeout,
+            trace: trace.cloned().map(Box::new),
         });
         Ok(replies)
     }
@@ -181,6 +189,7 @@ impl Outbox {
             batch,
             commands: flight.tickets.iter().map(|ticket| ticket.commands).sum(),
             since: flight.tickets.first()?.since,
+            traces: flight.trace(route),
         })
     }
 
@@ -217,6 +226,7 @@ impl Outbox {
             sent: None,
             departed: false,
             perhaps_proposed: false,
+            forwards: Vec::new(),
         });
     }
 
@@ -353,6 +363,18 @@ pub fn uncertain() -> ReplyError {
     ReplyError::Raw("UNCERTAIN the write was proposed, its outcome is unknown".into())
 }
 
+impl Flight {
+    /// It is sent now: the spans within which its further way lies.
+    fn trace(&mut self, route: Route) -> Vec<Parent> {
+        self.forwards.clear();
+        let traces = self.tickets.iter().filter_map(|ticket| ticket.trace.as_deref());
+        let Route::Remote(leader) = route else { return traces.cloned().collect() };
+        self.forwards.extend(traces.map(|trace| trace.begin("forward")));
+        self.forwards.iter_mut().for_each(|span| span.set("talus.leader", leader as i64));
+        self.forwards.iter().map(|span| span.own.clone()).collect()
+    }
+}
+
 impl Ticket {
     fn fail(self, error: &ReplyError) {
         let replies = vec![Reply::Error(error.clone()); self.commands];
@@ -390,7 +412,8 @@ mod tests {
 
     /// A write, and the batch that carries it to the leader.
     fn send(outbox: &mut Outbox) -> (oneshot::Receiver<Vec<Reply>>, Shipment) {
-        let answer = outbox.accept(&[Item::default()], Instant::now()).expect("there is room");
+        let answer =
+            outbox.accept(&[Item::default()], None, Instant::now()).expect("there is room");
         let shipment = outbox.next_shipment().expect("it is sent");
         assert_eq!(shipment.route, LEADER);
         (answer, shipment)

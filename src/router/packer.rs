@@ -7,6 +7,7 @@
 //! on their way at once; so they are where enough commands wait to be worth an entry.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
@@ -26,6 +27,7 @@ use super::outbox::Verdict;
 use super::{ENOUGH_COMMANDS, Inner};
 use crate::clock::LogClock;
 use crate::keyspace::{BatchOutcome, Keyspace, Outcome, encode_replies};
+use crate::telemetry::traces::{Parent, Span};
 use crate::telemetry::{Histogram, Metrics};
 use crate::threads::Threads;
 
@@ -81,6 +83,7 @@ struct Waiting {
     batch: Bytes,
     commands: usize,
     since: Instant,
+    traces: Vec<Parent>,
     done: Done,
 }
 
@@ -159,7 +162,14 @@ impl Packer {
     }
 
     /// Takes an encoded batch of so many commands that waits `since` then; `done` hears what becomes of it.
-    pub fn push(&self, batch: Bytes, commands: usize, since: Instant, done: Done) {
+    pub fn push(
+        &self,
+        batch: Bytes,
+        commands: usize,
+        since: Instant,
+        traces: Vec<Parent>,
+        done: Done,
+    ) {
         let mut state = self.inner.state.lock();
         let remote = matches!(done, Done::Remote { .. });
         if remote && state.waiting_bytes >= self.inner.limits.waiting_bytes_max {
@@ -169,7 +179,7 @@ impl Packer {
         }
         state.waiting_bytes += batch.len();
         state.waiting_commands += commands;
-        state.waiting.push_back(Waiting { batch, commands, since, done });
+        state.waiting.push_back(Waiting { batch, commands, since, traces, done });
         self.pump(&mut state);
     }
 
@@ -220,17 +230,17 @@ impl Packer {
             }
             let stages = &self.inner.telemetry.write;
             let now_ms = self.inner.clock.now_ms();
-            let (entry, mut waiters) = state.pack(now_ms, &self.inner.limits, &stages.queue);
+            let (entry, mut waiters, spans) = state.pack(now_ms, &self.inner.limits, &stages.queue);
             if Mutant::AckBeforeCommit.is_on() {
                 waiters = acknowledge_early(&entry, waiters, self.home());
             }
             self.inner.telemetry.counters.entries_proposed.increment();
             state.in_flight += 1;
             // Submitted here and now, under the lock: that keeps the order.
-            let outcome = self.inner.consensus.write(entry);
+            let outcome = self.inner.consensus.write_timed(entry);
             let packer = self.clone();
             self.home().spawn(async move {
-                answer(outcome.await, waiters);
+                answer(end_spans(spans, outcome.await), waiters);
                 tokio::task::yield_now().await;
                 packer.next();
             });
@@ -276,6 +286,24 @@ fn acknowledge_early(entry: &Bytes, waiters: Vec<Done>, runtime: &Handle) -> Vec
     Vec::new()
 }
 
+/// Ends the spans of an entry, with its parts if it was applied.
+fn end_spans(
+    spans: Vec<Span>,
+    outcome: Result<(Outcome, Range<Instant>), WriteError>,
+) -> Result<Outcome, WriteError> {
+    for mut span in spans {
+        match &outcome {
+            Ok((_, applying)) => {
+                span.own.record("replicate", span.begun..applying.start);
+                span.own.record("apply", applying.clone());
+            }
+            Err(WriteError::NotLeader { .. }) => span.fail("NOTLEADER"),
+            Err(_) => span.fail("UNCERTAIN"),
+        }
+    }
+    outcome.map(|(outcome, _)| outcome)
+}
+
 fn answer(outcome: Result<Outcome, WriteError>, waiters: Vec<Done>) {
     match outcome {
         Ok(outcomes) => {
@@ -298,13 +326,13 @@ fn verdict_of(error: &WriteError) -> Verdict {
 }
 
 impl State {
-    /// Makes one entry of what waits. Field 4 of `Entry` is the batches, encoded already.
+    /// Makes one entry of what waits, and begins its spans. Field 4 of `Entry` is the batches, encoded already.
     fn pack(
         &mut self,
         now_ms: u64,
         limits: &PackerLimits,
         queue: &Histogram,
-    ) -> (Bytes, Vec<Done>) {
+    ) -> (Bytes, Vec<Done>, Vec<Span>) {
         let bytes_max = limits.entry_bytes_max;
         let head = Entry {
             now_ms,
@@ -319,11 +347,17 @@ impl State {
         let mut entry = BytesMut::with_capacity(self.waiting_bytes.min(bytes_max) + 64);
         head.encode_raw(&mut entry);
         let mut waiters = Vec::with_capacity(self.waiting.len());
-        while let Some(Waiting { batch, commands, since, done }) = self
+        let mut spans = Vec::new();
+        while let Some(Waiting { batch, commands, since, traces, done }) = self
             .waiting
             .pop_front_if(|w| waiters.is_empty() || entry.len() + w.batch.len() <= bytes_max)
         {
-            queue.record(since.elapsed());
+            let packed = Instant::now();
+            queue.record(packed - since);
+            for trace in traces {
+                trace.record("queue", since..packed);
+                spans.push(trace.begin("consensus"));
+            }
             self.waiting_bytes -= batch.len();
             self.waiting_commands -= commands;
             encode_key(4, WireType::LengthDelimited, &mut entry);
@@ -331,7 +365,7 @@ impl State {
             entry.put(batch);
             waiters.push(done);
         }
-        (entry.freeze(), waiters)
+        (entry.freeze(), waiters, spans)
     }
 }
 

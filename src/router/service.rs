@@ -12,6 +12,7 @@ use tokio_stream::{Stream, StreamExt};
 use tonic::{Status, Streaming};
 
 use super::Router;
+use super::link::TRACES_MAX;
 use super::packer::Done;
 
 /// Answers of a forward stream.
@@ -22,6 +23,7 @@ impl Router {
     /// done on their threads.
     pub fn serve_forward(&self, mut batches: Streaming<ForwardRequest>) -> ForwardStream {
         let (packer, context) = (self.packer(), self.inner.context.clone());
+        let tracer = self.inner.telemetry.tracer.clone();
         let (answers, replies) = mpsc::unbounded_channel();
         self.inner.home().spawn(async move {
             let here = (&context.cluster[..], context.shard, context.node);
@@ -29,7 +31,9 @@ impl Router {
             while let Ok(Some(request)) = batches.message().await {
                 let Some((sequence, commands)) = check(&request, here) else { return };
                 let done = Done::Remote { sequence, answers: answers.clone() };
-                packer.push(request.batch, commands, crate::clock::now(), done);
+                let ids = request.traces.as_chunks().0.iter().take(TRACES_MAX);
+                let traces = ids.filter_map(|ids| Some(tracer.as_ref()?.remote(ids))).collect();
+                packer.push(request.batch, commands, crate::clock::now(), traces, done);
             }
         });
         Box::pin(UnboundedReceiverStream::new(replies).map(Ok))
@@ -58,7 +62,7 @@ mod tests {
     fn a_batch_that_cannot_be_decoded_is_not_taken() {
         let request = |batch: Vec<u8>| {
             let route = Some(Route { target: 2, ..Route::default() });
-            ForwardRequest { route, batch: batch.into() }
+            ForwardRequest { route, batch: batch.into(), ..ForwardRequest::default() }
         };
         let origin = Some(Origin { sequence: 7, ..Origin::default() });
         let whole = Batch { origin, items: vec![Item::default()] }.encode_to_vec();

@@ -1,17 +1,24 @@
-//! How long requests took: for `commandstats`, the slow log and the latency monitor.
+//! How long requests took: for `commandstats`, the slow log and the latency monitor; and the samples of them
+//! that tell hot keys, or are traced.
 //!
 //! The clock is read for a whole run of reads or writes, and for the data of a whole transaction; each of their
 //! requests is counted with its share. Time that was spent waiting for the client is nobody's.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use resp::Request;
+use proto::log::v1::Item;
+use resp::{Reply, Request};
 
 use super::connection::Connection;
 use super::{Client, Server};
-use crate::commands::Command;
-use crate::session::{Ending, Finished};
+use crate::commands::{self, Command};
+use crate::session::{Ending, Finished, Query};
+use crate::telemetry::traces::{Span, Tracer};
+
+/// So many keys of one sample are noted.
+const KEYS_MAX: usize = 256;
 
 impl Connection {
     /// Counts the requests of a run. `words` are looked up only for the slow log.
@@ -36,6 +43,23 @@ impl Connection {
                 );
             }
         }
+    }
+
+    /// Notes the keys of the samples among queries.
+    pub(super) fn sample_queries(&mut self, queries: &[Query]) {
+        self.countdown.pass(queries.len(), |at| {
+            let Query { command, db, request, .. } = &queries[at];
+            self.server.note_keys(*db, [(*command, &request[..])]);
+        });
+    }
+
+    /// The same among writes and transactions.
+    pub(super) fn sample_items(&mut self, items: &[Item]) {
+        self.countdown.pass(items.len(), |at| {
+            let requests = items[at].requests.iter().map(|request| &request.args[..]);
+            let known = requests.filter_map(|words| Some((commands::find(words).ok()?, words)));
+            self.server.note_keys(items[at].db, known);
+        });
     }
 
     /// Counts a request that was no part of a run.
@@ -63,9 +87,63 @@ impl Server {
         self.note_if_slow(client, command, request, took);
     }
 
+    #[cold]
+    fn note_keys<'r>(
+        &self,
+        db: u32,
+        requests: impl IntoIterator<Item = (&'static Command, &'r [Bytes])>,
+    ) {
+        let keys = requests.into_iter().flat_map(|(command, words)| command.keys_of(words));
+        for (key, flags) in keys.take(KEYS_MAX) {
+            match flags.modifies() {
+                true => self.telemetry.hot_writes.note(db, key),
+                false => self.telemetry.hot_reads.note(db, key),
+            }
+        }
+    }
+
     fn note_if_slow(&self, client: &Client, command: &Command, request: &[Bytes], took: Duration) {
         if !command.is_not_slowlogged() {
             self.slowlog.note(took.as_micros() as u64, request, client);
         }
+    }
+}
+
+/// The span of a run of writes or a transaction, if it is to be traced.
+pub(super) fn trace_writes(tracer: &Arc<Tracer>, items: &[Item]) -> Option<Box<Span>> {
+    let first = items.first()?;
+    let name = || match first.requests.first().filter(|_| !first.transaction) {
+        Some(request) => commands::find(&request.args).map_or("unknown", |command| command.name),
+        None => "exec",
+    };
+    trace(tracer, name, first.db, items.len())
+}
+
+/// The same of reads.
+pub(super) fn trace_reads(tracer: &Arc<Tracer>, queries: &[Query]) -> Option<Box<Span>> {
+    let first = queries.first()?;
+    trace(tracer, || first.command.name, first.db, queries.len())
+}
+
+/// A run is named after its first request. The attributes are OpenTelemetry's for databases.
+fn trace(
+    tracer: &Arc<Tracer>,
+    name: impl FnOnce() -> &'static str,
+    db: u32,
+    requests: usize,
+) -> Option<Box<Span>> {
+    let mut span = tracer.sample(name)?;
+    span.set("db.system.name", "redis");
+    span.set("db.namespace", db.to_string());
+    if requests > 1 {
+        span.set("db.operation.batch.size", requests as i64);
+    }
+    Some(span)
+}
+
+/// A span has failed if one of its requests has.
+pub(super) fn note_errors(span: &mut Span, replies: &[Reply]) {
+    if let Some(Reply::Error(error)) = replies.iter().find(|reply| reply.is_error()) {
+        span.fail(&error.to_string());
     }
 }

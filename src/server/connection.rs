@@ -10,6 +10,7 @@ use proto::log::v1::Item;
 use resp::{Decoder, Protocol, ProtocolError, Reply, Request};
 use tokio::task::coop;
 
+use super::accounting::{note_errors, trace_writes};
 use super::blocking::keys_of;
 use super::limits::{FREE_BYTES, RUN_BYTES_MAX, RUN_COMMANDS_MAX, WRITE_BYTES};
 use super::pace::Pace;
@@ -18,6 +19,7 @@ use super::wire::Wire;
 use super::{Client, Server, admin, monitor, no_room, now, reads, redis_replicas};
 use crate::commands::{self, AdminVerb, Command};
 use crate::session::{Ending, Plan, Query, Session, bytes_of};
+use crate::telemetry::hot_keys::Countdown;
 use crate::threads::Place;
 
 /// A client's connection.
@@ -29,6 +31,8 @@ pub struct Connection {
     pub(super) decoder: Decoder,
     run: Run,
     pace: Pace,
+    /// Until the next request whose keys are noted.
+    pub(super) countdown: Countdown,
     closing: bool,
     place: Place,
     /// Nobody sees it any more when it ends, also by a panic of its task.
@@ -131,6 +135,7 @@ impl Connection {
             decoder,
             run: Run::Empty,
             pace: Pace::default(),
+            countdown: Countdown::default(),
             closing: false,
             place: Place::Clients,
         }
@@ -339,6 +344,7 @@ impl Connection {
             Plan::Read(query) => self.join_reads(query).await?,
             Plan::Block(query, wait) => {
                 self.flush().await?;
+                self.sample_queries(std::slice::from_ref(&query));
                 Box::pin(self.block(query, wait)).await?;
             }
             Plan::Reply(reply) => {
@@ -470,15 +476,21 @@ impl Connection {
     /// Hands writes over to the log, and waits for their replies, which the client's position is yet to note.
     pub(super) async fn write(&mut self, items: &[Item]) -> Vec<Reply> {
         let replica = self.server.replica.load_full();
-        let mut replies = replica.write(items).await;
+        self.sample_items(items);
+        let mut span = self.server.telemetry.tracer.as_ref().and_then(|it| trace_writes(it, items));
+        let mut replies = replica.write_within(items, span.as_ref().map(|it| &it.own)).await;
         self.server.recheck_writes(&self.client, items, &mut replies).await;
         if self.server.observers.waiters.has_any() {
             Box::pin(self.yield_to_waiters(&replica, items)).await;
+        }
+        if let Some(span) = &mut span {
+            note_errors(span, &replies);
         }
         replies
     }
 
     async fn read_run(&mut self, queries: &[Query], protocol: Protocol) -> io::Result<()> {
+        self.sample_queries(queries);
         let took = reads::run(&self.server, queries, protocol, &mut self.wire).await?;
         let each = took / queries.len().max(1) as u32;
         let commands = queries.iter().map(|query| query.command);

@@ -54,6 +54,7 @@ impl Connection {
             None => Reply::EMPTY_ARRAY,
             Some(item) if exec.writes => self.write_transaction(item).await,
             Some(item) => {
+                self.sample_items(std::slice::from_ref(item));
                 let replica = self.server.replica.load_full();
                 let Self { server, client, .. } = self;
                 let recheck =

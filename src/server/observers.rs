@@ -60,6 +60,7 @@ impl Observer for Observers {
         self.telemetry.called_by_scripts(touched.calls.counts());
         let changes = touched.changes().len() + touched.emptied.len();
         self.telemetry.counters.keyspace_changes.add(changes as u64);
+        self.telemetry.big_keys.offer_changed(&touched);
         self.monitors.show_applied(&touched.calls);
         self.events.note(touched);
     }

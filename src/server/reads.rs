@@ -18,6 +18,7 @@ use raft::ReadError;
 use resp::{Protocol, Reply, ReplyError, ReplyWriter};
 use storage::{Lookups, Misses, PREFETCHED_MAX, View};
 
+use super::accounting::trace_reads;
 use super::consistency::catch_up;
 use super::events::{publish_misses, wants_misses};
 use super::long_reads::{self, Outlet};
@@ -52,7 +53,13 @@ pub async fn run(
     let replica = server.replica.load_full();
     let begun = wire.begin();
     let consistency = queries[0].consistency;
+    let mut span = server.telemetry.tracer.as_ref().and_then(|it| trace_reads(it, queries));
+    let barrier = span.as_ref().map(|span| Box::new(span.own.begin("barrier")));
     let confirmed = catch_up(&replica, wire.client(), consistency).await;
+    drop(barrier);
+    if let (Some(span), Err(error)) = (&mut span, &confirmed) {
+        span.fail(&error.to_string());
+    }
     let confirmed_after = wire.took(begun);
     server.telemetry.read.barrier.record(confirmed_after);
     let mut reading = Reading { server, replica, protocol, wire };

@@ -17,6 +17,7 @@ use super::{Barred, Pause};
 use crate::identity::{DataError, Identity, Life, Marks};
 use crate::keyspace::{Current, Keyspace, users};
 use crate::router::{Broadcast, Router};
+use crate::telemetry::traces::Parent;
 
 /// A replica, and the way to its leader.
 pub struct Replica {
@@ -150,6 +151,20 @@ impl Replica {
         self.barred.load().as_ref().map_or(Ok(()), |barred| Err(barred.reply()))
     }
 
+    /// Whether clients should be sent here.
+    ///
+    /// # Errors
+    /// Why not.
+    pub fn readiness(&self) -> Result<(), String> {
+        if let Some(barred) = self.barred() {
+            return Err(barred.why(&format!("node {}", self.identity.node)));
+        }
+        if self.is_drained() {
+            return Err("this node is drained".into());
+        }
+        self.consensus.contact().map_err(|lost| lost.to_string())
+    }
+
     /// Has the log carry out a request of the server itself.
     pub async fn carry_out(&self, args: Vec<Bytes>) -> Reply {
         let item =
@@ -159,7 +174,17 @@ impl Replica {
 
     /// Hands writes over to the log, at once. The future has a reply for each.
     pub fn write(&self, items: &[Item]) -> impl Future<Output = Vec<Reply>> + use<> {
-        let (answer, count) = (self.serves().and_then(|()| self.router.submit(items)), items.len());
+        self.write_within(items, None)
+    }
+
+    /// The same as a part of a trace, if there is one.
+    pub fn write_within(
+        &self,
+        items: &[Item],
+        trace: Option<&Parent>,
+    ) -> impl Future<Output = Vec<Reply>> + use<> {
+        let answer = self.serves().and_then(|()| self.router.submit(items, trace));
+        let count = items.len();
         async move {
             let replies = async { answer?.await.map_err(|_| crate::router::uncertain()) };
             replies.await.unwrap_or_else(|error| vec![Reply::Error(error); count])

@@ -1,15 +1,13 @@
 //! The numbers in the text format of Prometheus (OpenMetrics).
 
 use super::histogram::Snapshot;
-use super::{CommandMetrics, Counter, Histogram, Metrics, Sample};
+use super::{CommandMetrics, Counter, Histogram, Metrics};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::encoding::{DescriptorEncoder, MetricEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
-use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::Arc;
 use std::time::Duration;
 
 const PREFIX: &str = "talus";
@@ -20,99 +18,139 @@ const SHOWN_US: [u64; 18] = [
     512_000, 1_000_000, 4_000_000, 16_000_000,
 ];
 
+/// One metric, with all its series.
+#[derive(Debug)]
+pub struct Family {
+    /// Without `talus_` and `_total`.
+    pub name: &'static str,
+    /// Counter, gauge or histogram.
+    pub kind: MetricType,
+    /// What it says.
+    pub help: &'static str,
+    /// The names of its labels.
+    pub labels: &'static [&'static str],
+    /// There may be none.
+    pub series: Vec<Series>,
+}
+
+impl Family {
+    /// As a query names it.
+    pub fn full_name(&self) -> String {
+        let end = if matches!(self.kind, MetricType::Counter) { "_total" } else { "" };
+        format!("{PREFIX}_{}{end}", self.name)
+    }
+}
+
+/// The values of its labels, and what it is now.
+#[derive(Debug)]
+pub struct Series(Vec<String>, Value);
+
+#[derive(Debug)]
+enum Value {
+    Number(f64),
+    Times(Box<Snapshot>),
+}
+
+impl Series {
+    /// That of a counter or a gauge.
+    pub fn new<const N: usize>(labels: [&dyn ToString; N], number: f64) -> Self {
+        Self(labels.map(ToString::to_string).into(), Value::Number(number))
+    }
+}
+
 impl Metrics {
-    /// Everything, as `/metrics` answers.
-    pub fn render(self: &Arc<Self>) -> String {
-        let mut registry = Registry::with_prefix(PREFIX);
-        registry.register_collector(Box::new(Export(self.clone())));
-        let mut text = String::new();
-        encode(&mut text, &registry).expect("strings take everything");
-        text
+    /// What is counted and timed as it happens. Commands that nobody has called are left out.
+    pub fn families(&self) -> Vec<Family> {
+        let counter = |(name, help, counter): (_, _, &Counter)| {
+            let series = vec![Series::new([], counter.get() as f64)];
+            Family { name, kind: MetricType::Counter, help, labels: &[], series }
+        };
+        let commands = self.commands.iter().map(|it| (it.name, it.time.snapshot()));
+        let called = commands.filter(|(_, times)| times.count() > 0);
+        let by_command = |count: fn(&CommandMetrics) -> &Counter| {
+            self.commands.iter().map(move |it| (it.name, count(it).get()))
+        };
+        let stage = |(stage, _, times): (_, _, &Histogram)| (stage, times.snapshot());
+        let (writes, reads) = (self.write.all().map(stage), self.read.all().map(stage));
+        let (rejected, failed) = (by_command(|it| &it.rejected), by_command(|it| &it.failed));
+        let errors = self.errors(Counter::get).into_iter();
+        let labelled = [
+            times("write_stage_seconds", &["stage"], "Where writes spend their time", writes),
+            times("read_stage_seconds", &["stage"], "Where reads spend their time", reads),
+            times("command_seconds", &["command"], "How long commands took", called),
+            counts("commands_rejected", &["command"], "Commands refused unexecuted", rejected),
+            counts("commands_failed", &["command"], "Commands answered with an error", failed),
+            counts("errors", &["kind"], "Errors replied, by their first word", errors),
+        ];
+        self.counters.all().map(counter).chain(labelled).collect()
     }
 }
 
-struct Export(Arc<Metrics>);
-
-impl fmt::Debug for Export {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Export")
-    }
+fn times(
+    name: &'static str,
+    labels: &'static [&'static str],
+    help: &'static str,
+    times: impl Iterator<Item = (&'static str, Snapshot)>,
+) -> Family {
+    let series = times.map(|(label, times)| Series(vec![label.into()], Value::Times(times.into())));
+    Family { name, kind: MetricType::Histogram, help, labels, series: series.collect() }
 }
+
+fn counts(
+    name: &'static str,
+    labels: &'static [&'static str],
+    help: &'static str,
+    counts: impl Iterator<Item = (impl ToString, u64)>,
+) -> Family {
+    let series = counts.filter(|(_, count)| *count > 0);
+    let series = series.map(|(label, count)| Series::new([&label], count as f64)).collect();
+    Family { name, kind: MetricType::Counter, help, labels, series }
+}
+
+/// As `/metrics` answers.
+pub fn render(families: Vec<Family>) -> String {
+    let mut registry = Registry::with_prefix(PREFIX);
+    registry.register_collector(Box::new(Export(families)));
+    let mut text = String::new();
+    encode(&mut text, &registry).expect("strings take everything");
+    text
+}
+
+#[derive(Debug)]
+struct Export(Vec<Family>);
 
 impl Collector for Export {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let metrics = &self.0;
-        for (name, help, counter) in metrics.counters.all() {
-            describe(&mut encoder, name, help, MetricType::Counter)?
-                .encode_counter::<NoLabelSet, _, u64>(&counter.get(), None)?;
+        for Family { name, kind, help, labels, series } in &self.0 {
+            let mut metric = encoder.encode_descriptor(name, help.trim(), None, *kind)?;
+            for Series(values, value) in series {
+                let labels = Vec::from_iter(labels.iter().copied().zip(values.iter().cloned()));
+                match labels.is_empty() {
+                    true => value.encode(*kind, &mut metric)?,
+                    false => value.encode(*kind, &mut metric.encode_family(&labels)?)?,
+                }
+            }
         }
-        for (name, help, gauge) in metrics.gauges.all() {
-            describe(&mut encoder, name, help, MetricType::Gauge)?.encode_gauge(&gauge.get())?;
+        Ok(())
+    }
+}
+
+impl Value {
+    fn encode(&self, kind: MetricType, metric: &mut MetricEncoder<'_>) -> fmt::Result {
+        match (self, kind) {
+            (Self::Number(number), MetricType::Counter) if number.fract() == 0.0 => {
+                metric.encode_counter::<NoLabelSet, _, u64>(&(*number as u64), None)
+            }
+            (Self::Number(number), MetricType::Counter) => {
+                metric.encode_counter::<NoLabelSet, _, u64>(number, None)
+            }
+            (Self::Number(number), _) => metric.encode_gauge(number),
+            (Self::Times(times), _) => histogram(metric, times),
         }
-        let write = ("write_stage_seconds", "Where writes spend their time");
-        stages(&mut encoder, write, metrics.write.all())?;
-        let read = ("read_stage_seconds", "Where reads spend their time");
-        stages(&mut encoder, read, metrics.read.all())?;
-        commands(&mut encoder, &metrics.commands)?;
-        errors(&mut encoder, &metrics.errors(Counter::get))?;
-        samples(&mut encoder, metrics)
     }
 }
 
-fn describe<'a>(
-    encoder: &'a mut DescriptorEncoder<'_>,
-    name: &'a str,
-    help: &str,
-    kind: MetricType,
-) -> Result<MetricEncoder<'a>, fmt::Error> {
-    encoder.encode_descriptor(name, help, None, kind)
-}
-
-fn stages<'a>(
-    encoder: &mut DescriptorEncoder<'_>,
-    (name, help): (&str, &str),
-    stages: impl Iterator<Item = (&'static str, &'static str, &'a Histogram)>,
-) -> fmt::Result {
-    let mut metric = describe(encoder, name, help, MetricType::Histogram)?;
-    for (stage, _, times) in stages {
-        histogram(&mut metric, ("stage", stage), &times.snapshot())?;
-    }
-    Ok(())
-}
-
-/// Commands nobody has called are left out.
-fn commands(encoder: &mut DescriptorEncoder<'_>, commands: &[CommandMetrics]) -> fmt::Result {
-    let called = || commands.iter().filter(|command| command.time.snapshot().count() > 0);
-    let help = "How long executing commands took";
-    let mut metric = describe(encoder, "command_seconds", help, MetricType::Histogram)?;
-    for command in called() {
-        histogram(&mut metric, ("command", command.name), &command.time.snapshot())?;
-    }
-    let help = "Commands refused before they were executed";
-    let mut metric = describe(encoder, "commands_rejected", help, MetricType::Counter)?;
-    for command in commands.iter().filter(|command| command.rejected.get() > 0) {
-        counter(&mut metric, ("command", command.name), command.rejected.get())?;
-    }
-    let help = "Commands answered with an error";
-    let mut metric = describe(encoder, "commands_failed", help, MetricType::Counter)?;
-    for command in commands.iter().filter(|command| command.failed.get() > 0) {
-        counter(&mut metric, ("command", command.name), command.failed.get())?;
-    }
-    Ok(())
-}
-
-fn errors(encoder: &mut DescriptorEncoder<'_>, errors: &BTreeMap<String, u64>) -> fmt::Result {
-    let help = "Errors replied, by their first word";
-    let mut metric = describe(encoder, "errors", help, MetricType::Counter)?;
-    errors.iter().try_for_each(|(kind, count)| counter(&mut metric, ("kind", kind), *count))
-}
-
-fn counter(metric: &mut MetricEncoder<'_>, label: (&str, &str), count: u64) -> fmt::Result {
-    let labels = [label];
-    metric.encode_family(&labels)?.encode_counter::<NoLabelSet, _, u64>(&count, None)
-}
-
-fn histogram(metric: &mut MetricEncoder<'_>, label: (&str, &str), times: &Snapshot) -> fmt::Result {
+fn histogram(metric: &mut MetricEncoder<'_>, times: &Snapshot) -> fmt::Result {
     let mut before = 0;
     let mut bucket = |us: u64| {
         let up_to = times.count_up_to(Duration::from_micros(us));
@@ -120,23 +158,5 @@ fn histogram(metric: &mut MetricEncoder<'_>, label: (&str, &str), times: &Snapsh
     };
     let mut buckets: Vec<(f64, u64)> = SHOWN_US.iter().map(|us| bucket(*us)).collect();
     buckets.push((f64::INFINITY, times.count() - before));
-    let labels = [label];
-    let mut member = metric.encode_family(&labels)?;
-    member.encode_histogram::<NoLabelSet>(times.sum().as_secs_f64(), times.count(), &buckets, None)
-}
-
-/// Samples of one name must follow each other, whichever source they are from.
-fn samples(encoder: &mut DescriptorEncoder<'_>, metrics: &Metrics) -> fmt::Result {
-    let mut by_name: BTreeMap<&str, Vec<Sample>> = BTreeMap::new();
-    for sample in metrics.sources.lock().iter().flat_map(|source| source()) {
-        by_name.entry(sample.name).or_default().push(sample);
-    }
-    for (name, samples) in &by_name {
-        let help = samples.first().map_or("", |sample| sample.help);
-        let mut metric = describe(encoder, name, help, MetricType::Gauge)?;
-        for sample in samples {
-            metric.encode_family(&sample.labels)?.encode_gauge(&sample.value)?;
-        }
-    }
-    Ok(())
+    metric.encode_histogram::<NoLabelSet>(times.sum().as_secs_f64(), times.count(), &buckets, None)
 }

@@ -19,14 +19,21 @@ const BUCKETS: usize = 232;
 pub struct Histogram {
     buckets: [AtomicU64; BUCKETS],
     sum_ns: AtomicU64,
-    /// Nothing until the first reset; most are never reset.
-    at_reset: Mutex<Option<Box<Snapshot>>>,
+    marks: Mutex<Marks>,
+}
+
+/// What it held at certain times; none if that was nothing, as with most commands.
+#[derive(Debug, Default)]
+struct Marks {
+    reset: Option<Box<Snapshot>>,
+    /// When it aged the last two times.
+    aged: [Option<Box<Snapshot>>; 2],
 }
 
 impl Default for Histogram {
     fn default() -> Self {
         let buckets = std::array::from_fn(|_| AtomicU64::new(0));
-        Histogram { buckets, sum_ns: AtomicU64::new(0), at_reset: Mutex::default() }
+        Histogram { buckets, sum_ns: AtomicU64::new(0), marks: Mutex::default() }
     }
 }
 
@@ -51,15 +58,33 @@ impl Histogram {
 
     /// What was recorded since the last CONFIG RESETSTAT.
     pub fn since_reset(&self) -> Snapshot {
+        self.since(|marks| &marks.reset)
+    }
+
+    /// What was recorded lately.
+    pub fn recent(&self) -> Snapshot {
+        self.since(|marks| &marks.aged[0])
+    }
+
+    fn since(&self, mark: fn(&Marks) -> &Option<Box<Snapshot>>) -> Snapshot {
         // The lock comes first: what it guards is then not newer than what is read after it.
-        let at_reset = self.at_reset.lock();
+        let marks = self.marks.lock();
         let now = self.snapshot();
-        at_reset.as_ref().map_or_else(|| now.clone(), |before| now.since(before))
+        mark(&marks).as_ref().map_or_else(|| now.clone(), |before| now.since(before))
     }
 
     pub(super) fn reset(&self) {
-        let mut at_reset = self.at_reset.lock();
-        *at_reset = Some(Box::new(self.snapshot()));
+        self.marks.lock().reset = self.mark();
+    }
+
+    /// What was recorded before the last time is not recent any more.
+    pub(super) fn age(&self) {
+        let aged = &mut self.marks.lock().aged;
+        *aged = [aged[1].take(), self.mark()];
+    }
+
+    fn mark(&self) -> Option<Box<Snapshot>> {
+        Some(self.snapshot()).filter(|now| now.count() > 0).map(Box::new)
     }
 }
 
@@ -97,6 +122,11 @@ impl Snapshot {
             seen >= rank
         };
         (0..BUCKETS).find(reaches).map(|bucket| Duration::from_nanos(upper_ns(bucket)))
+    }
+
+    /// The same in microseconds; 0 if there are no values.
+    pub fn percentile_us(&self, percent: f64) -> f64 {
+        self.percentile(percent).unwrap_or_default().as_nanos() as f64 / 1e3
     }
 
     /// How many values there are in buckets that end at or below `limit`.
@@ -142,6 +172,17 @@ mod tests {
         }
         assert!(Duration::from_nanos(upper_ns(BUCKETS - 1)) > Duration::from_secs(120));
         assert_eq!(bucket_of(u64::MAX), BUCKETS - 1);
+    }
+
+    #[test]
+    fn what_has_aged_twice_is_not_recent() {
+        let histogram = Histogram::default();
+        let counts = [1, 10, 100, 0, 0].map(|times| {
+            histogram.age();
+            histogram.record_many(Duration::ZERO, times);
+            histogram.recent().count()
+        });
+        assert_eq!((counts, histogram.snapshot().count()), ([1, 11, 110, 100, 0], 111));
     }
 
     #[test]

@@ -1,25 +1,20 @@
 //! Counting, forgetting, and the text of `/metrics`.
 
 use super::*;
-use std::sync::Arc;
 
 #[test]
 fn the_text_has_every_number() {
-    let metrics = Arc::new(Metrics::new(["get", "config|get"]));
+    let metrics = Metrics::new(["get", "config|get"]);
     metrics.executed(0, Duration::from_micros(30), 1);
     metrics.executed(0, Duration::from_micros(300), 1);
     metrics.failed(0);
     metrics.rejected(1);
     metrics.error("WRONGTYPE Operation against a key");
-    metrics.gauges.clients_connected.add(3);
     metrics.write.fsync.record(Duration::from_micros(90));
-    let lag = |id, lag| Sample::new("raft_lag", "Entries behind", lag).label("member", id);
-    metrics.add_source(Box::new(move || vec![lag(1, 0.0), lag(2, 7.0)]));
-    let text = metrics.render();
+    let text = render(metrics.families());
     for line in [
         "# TYPE talus_commands_processed counter",
         "talus_commands_processed_total 2",
-        "talus_clients_connected 3",
         "talus_write_stage_seconds_count{stage=\"fsync\"} 1",
         "talus_write_stage_seconds_bucket{le=\"0.00005\",stage=\"fsync\"} 0",
         "talus_write_stage_seconds_bucket{le=\"0.0001\",stage=\"fsync\"} 1",
@@ -28,7 +23,6 @@ fn the_text_has_every_number() {
         "talus_commands_failed_total{command=\"get\"} 1",
         "talus_commands_rejected_total{command=\"config|get\"} 1",
         "talus_errors_total{kind=\"WRONGTYPE\"} 1",
-        "talus_raft_lag{member=\"2\"} 7.0",
         "# EOF",
     ] {
         assert!(text.lines().any(|found| found == line), "{line}\n{text}");
@@ -44,17 +38,17 @@ fn kinds_of_errors_are_bounded() {
     let errors = metrics.errors(Counter::get);
     assert_eq!((errors.len(), errors["other"]), (129, 872));
     assert_eq!(metrics.counters.errors_replied.get(), 1000);
+    assert_eq!(error_kind(&"long".repeat(100)), "other");
 }
 
 #[test]
-fn reset_hides_counts_and_keeps_levels_and_totals() {
-    let metrics = Arc::new(Metrics::new(["get"]));
+fn reset_hides_counts_and_keeps_totals() {
+    let metrics = Metrics::new(["get"]);
     metrics.executed(0, Duration::from_micros(30), 1);
     metrics.failed(0);
-    metrics.gauges.clients_connected.add(1);
     metrics.error("ERR x");
     metrics.write.total.record(Duration::from_micros(30));
-    let text = metrics.render();
+    let text = render(metrics.families());
     metrics.reset();
     let command = &metrics.commands[0];
     assert_eq!(metrics.counters.commands_processed.since_reset(), 0);
@@ -62,8 +56,7 @@ fn reset_hides_counts_and_keeps_levels_and_totals() {
     assert_eq!(command.failed.since_reset(), 0);
     assert_eq!(metrics.write.total.since_reset().count(), 0);
     assert_eq!(metrics.errors(Counter::since_reset)["ERR"], 0);
-    assert_eq!(metrics.gauges.clients_connected.get(), 1);
-    assert_eq!(metrics.render(), text, "what /metrics shows never falls");
+    assert_eq!(render(metrics.families()), text, "what /metrics shows never falls");
 }
 
 #[test]

@@ -59,7 +59,7 @@ impl Client {
         let Some(item) = self.item(&action, id).await else {
             return self.history.lock().refused(id);
         };
-        let answer = match self.parts.router.submit(&[item]) {
+        let answer = match self.parts.router.submit(&[item], None) {
             Ok(answer) => answer.await.map(|mut replies| replies.remove(0)),
             Err(busy) => Ok(Reply::Error(busy)),
         };

@@ -13,6 +13,7 @@ mod node;
 
 use super::failure::Failure;
 use super::flags::Settings;
+use crate::admin::alerts::{Finding, Grade};
 use crate::config::Live;
 use clap::Args;
 use std::fmt;
@@ -24,48 +25,10 @@ pub struct Doctor {
     settings: Settings,
 }
 
-/// How bad it is; also the exit code.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Grade {
-    Ok = 0,
-    Warning = 1,
-    Failure = 2,
-}
-
-/// What one check has found.
-#[derive(Debug)]
-struct Finding {
-    grade: Grade,
-    topic: &'static str,
-    /// What is so, and why it matters.
-    text: String,
-    mend: Option<String>,
-}
-
 impl Finding {
-    fn ok(topic: &'static str, text: impl Into<String>) -> Self {
-        Self { grade: Grade::Ok, topic, text: text.into(), mend: None }
-    }
-
-    /// Makes it a warning if `is_bad`, and says `why` that matters.
-    fn warn_if(self, is_bad: bool, why: &str, mend: impl Into<String>) -> Self {
-        if !is_bad {
-            return self;
-        }
-        let text = format!("{}: {why}", self.text);
-        Self { grade: Grade::Warning, text, mend: Some(mend.into()), ..self }
-    }
-
-    fn warning(topic: &'static str, text: impl Into<String>, mend: Option<String>) -> Self {
-        Self { grade: Grade::Warning, topic, text: text.into(), mend }
-    }
-
-    fn failure(topic: &'static str, text: impl Into<String>, mend: impl Into<String>) -> Self {
-        Self { grade: Grade::Failure, topic, text: text.into(), mend: Some(mend.into()) }
-    }
-
-    fn of(topic: &'static str, failure: Failure) -> Vec<Self> {
-        let finding = |(text, mend)| Self { grade: Grade::Failure, topic, text, mend };
+    fn of(topic: &str, failure: Failure) -> Vec<Self> {
+        let finding =
+            |(text, mend)| Self { grade: Grade::Failure, topic: topic.into(), text, mend };
         failure.into_reasons().into_iter().map(finding).collect()
     }
 }

@@ -156,6 +156,10 @@ impl Selector {
         self.keys.iter().any(|(pattern, access)| access & READ != 0 && pattern.matches(key))
     }
 
+    pub fn allows_reading_all(&self) -> bool {
+        self.keys.iter().any(|(pattern, access)| access & READ != 0 && pattern.matches_all())
+    }
+
     /// The patterns of keys that may be used in this way.
     fn patterns_for(&self, flags: KeyFlags) -> impl Iterator<Item = &Pattern> {
         let read = if flags.reveals() { READ } else { 0 };

@@ -139,6 +139,14 @@ impl User {
         self.all_selectors().any(|selector| selector.allows_reading(key))
     }
 
+    /// Whether it may learn the name of any key: it may read them all, and SCAN.
+    pub fn may_list_keys(&self) -> bool {
+        let may_scan =
+            |row: &'static Command| self.check(row, &[row.name.into(), "0".into()]).is_ok();
+        self.all_selectors().any(Selector::allows_reading_all)
+            && lookup(b"scan").is_some_and(may_scan)
+    }
+
     /// Whether it may stay a monitor.
     pub fn may_monitor(&self) -> bool {
         lookup(b"monitor").is_some_and(|row| self.check(row, &[row.name.into()]).is_ok())

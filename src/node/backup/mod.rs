@@ -26,7 +26,6 @@ use crate::cli::Failure;
 use crate::clock::{now, wall_clock_ms};
 use crate::config::Config;
 use crate::server::Server;
-use crate::telemetry::Sample;
 
 /// Between two looks at the location at most.
 const LOOK_PERIOD: Duration = Duration::from_secs(60);
@@ -166,22 +165,4 @@ fn own_location(server: &Server) -> Result<&Location, Refusal> {
 
 fn repository(server: &Server) -> Result<Repository, Refusal> {
     Ok(own_location(server)?.of(server.replica.load().identity.cluster()))
-}
-
-/// Numbers for `/metrics`; each from when it is known.
-pub(super) fn samples(server: &Server) -> Vec<Sample> {
-    let (known, now_ms) = (server.backups.known.lock().clone(), wall_clock_ms());
-    let age = |name, help, at: Option<u64>| {
-        Some(Sample::new(name, help, now_ms.saturating_sub(at?) as f64 / 1000.0))
-    };
-    let has_looked = known.backups.is_some() || known.list_error.is_some();
-    let verified = has_looked.then(|| known.verified_ms().unwrap_or(0));
-    let help = "Age of the last verified backup; time since 1970 if none is known";
-    let verified = age("backup_verified_age_seconds", help, verified);
-    let help = "What was applied here longer ago than this is archived";
-    let archive = age("backup_archive_age_seconds", help, known.archived.and(known.archived_ms));
-    let index = known.archived.map(|span| {
-        Sample::new("backup_archived_index", "Last log index that is archived", span.last as f64)
-    });
-    [verified, archive, index].into_iter().flatten().collect()
 }

@@ -8,6 +8,7 @@ mod clients;
 mod cluster;
 mod commands;
 mod cpu;
+mod keys;
 mod keyspace;
 mod memory;
 mod modules;
@@ -26,8 +27,8 @@ use std::sync::Arc;
 use resp::Reply;
 
 use super::place::Place;
-use crate::server::{Replica, Server};
-use crate::session::Door;
+use crate::server::{Client, Replica, Server};
+use crate::session::{Door, Gatekeeper};
 
 /// One line of INFO.
 pub struct Field {
@@ -51,6 +52,8 @@ struct Facts<'a> {
     door: Door,
     replica: Arc<Replica>,
     place: Place,
+    /// Whether who asks may learn the names of keys.
+    shows_keys: bool,
 }
 
 /// When a section is shown.
@@ -85,6 +88,8 @@ const SECTIONS: &[Section] = &[
     section("keytypes", "Keytypes", Shown::ByDefault, keyspace::types),
     section("raft", "Raft", Shown::ByDefault, raft::fields),
     section("talus", "Talus", Shown::ByDefault, talus::fields),
+    section("hotkeys", "Hotkeys", Shown::OnDemand, keys::hot),
+    section("bigkeys", "Bigkeys", Shown::OnDemand, keys::big),
 ];
 
 /// Those of a Sentinel, which has no data.
@@ -121,10 +126,12 @@ impl Section {
 }
 
 /// INFO.
-pub fn info(server: &Server, door: Door, names: &[String]) -> Reply {
+pub fn info(server: &Server, client: &Client, names: &[String]) -> Reply {
     let replica = server.replica.load_full();
     let place = Place::of(&replica);
-    let facts = Facts { server, door, replica, place };
+    let door = server.door(client);
+    let shows_keys = client.login.user_among(&server.users()).is_some_and(|it| it.may_list_keys());
+    let facts = Facts { server, door, replica, place, shows_keys };
     let known = if door == Door::Sentinel { SENTINEL_SECTIONS } else { SECTIONS };
     let asked = known.iter().filter(|section| section.is_asked_for(names));
     let sections = asked.map(|section| (section.title, (section.fields)(&facts)));

@@ -25,7 +25,7 @@ mod migrate;
 mod persistence;
 mod pika;
 mod place;
-mod process;
+pub(super) mod process;
 mod pubsub;
 mod replication;
 mod scripts;
@@ -56,7 +56,7 @@ pub async fn carry_out(server: &Arc<Server>, client: &Arc<Client>, verb: AdminVe
     use AdminVerb as Verb;
     match verb {
         Verb::Time => time::time(),
-        Verb::Info { sections } => info::info(server, server.door(client), &sections),
+        Verb::Info { sections } => info::info(server, client, &sections),
         Verb::ConfigGet(patterns) => config::get(server, &patterns),
         Verb::ConfigSet(pairs) => config::set(server, &pairs).await,
         Verb::ConfigRewrite => config::rewrite(server).await,

@@ -100,6 +100,11 @@ impl SlowLog {
         kept.entries.truncate(entries_max);
     }
 
+    /// How many there were since the start.
+    pub fn count(&self) -> u64 {
+        self.kept.lock().next_id
+    }
+
     /// How many are kept.
     pub fn len(&self) -> usize {
         self.kept.lock().entries.len()

@@ -17,9 +17,7 @@ pub(super) fn fields(facts: &Facts<'_>) -> Vec<Field> {
     fields.push(field("current_fork_perc", "0.00"));
     fields.extend(zeros(["current_save_keys_processed", "current_save_keys_total"]));
     fields.extend(snapshots(&facts.server.saves, unsaved_changes(facts.server)));
-    let segment_bytes = facts.server.config.now().raft.log_segment_bytes.0;
-    let log_bytes = facts.replica.wal.stats().segments as u64 * segment_bytes;
-    fields.extend(log(&facts.server.rewrites, log_bytes));
+    fields.extend(log(&facts.server.rewrites, facts.server.log_bytes()));
     fields
 }
 

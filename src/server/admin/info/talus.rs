@@ -87,11 +87,7 @@ fn stages(metrics: &Metrics) -> Vec<Field> {
 fn stage_line(path: &str, stage: &str, times: &Histogram) -> Field {
     let times = times.since_reset();
     let count = times.count();
-    let micros = |percent: f64| {
-        let time = times.percentile(percent).filter(|_| count > 0).unwrap_or_default();
-        time.as_secs_f64() * 1e6
-    };
-    let (p50, p99, p999) = (micros(50.0), micros(99.0), micros(99.9));
+    let [p50, p99, p999] = [50.0, 99.0, 99.9].map(|percent| times.percentile_us(percent));
     field(
         format!("latency_{path}_{stage}_usec"),
         format_args!("count={count},p50={p50:.1},p99={p99:.1},p99.9={p999:.1}"),

@@ -1,0 +1,241 @@
+//! What is wrong with a cluster, and the command that mends it: the rules of `talus doctor` and `/v1/alerts`.
+
+use super::backend::{ClusterView, Health, MemberView, Quorum, State};
+use super::refusal::Refusal;
+use super::routes::{Backend, Output};
+use axum::Json;
+use serde::{Deserialize, Serialize};
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use utoipa::ToSchema;
+
+/// How bad it is; also the exit code of the doctor.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Grade {
+    /// Nothing is wrong.
+    Ok = 0,
+    /// Somebody should look at it.
+    Warning = 1,
+    /// Clients are not served.
+    Failure = 2,
+}
+
+/// What one check has found.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Finding {
+    /// How bad it is.
+    pub grade: Grade,
+    /// What was checked.
+    #[schema(example = "members")]
+    pub topic: String,
+    /// What is so, and why it matters.
+    pub text: String,
+    /// What to do.
+    pub mend: Option<String>,
+}
+
+impl Finding {
+    pub(crate) fn ok(topic: &str, text: impl Into<String>) -> Self {
+        Self { grade: Grade::Ok, topic: topic.into(), text: text.into(), mend: None }
+    }
+
+    /// Makes it a warning if `is_bad`, and says `why` that matters.
+    pub(crate) fn warn_if(self, is_bad: bool, why: &str, mend: impl Into<String>) -> Self {
+        if !is_bad {
+            return self;
+        }
+        let text = format!("{}: {why}", self.text);
+        Self { grade: Grade::Warning, text, mend: Some(mend.into()), ..self }
+    }
+
+    pub(crate) fn warning(topic: &str, text: impl Into<String>, mend: Option<String>) -> Self {
+        Self { grade: Grade::Warning, mend, ..Self::ok(topic, text) }
+    }
+
+    pub(crate) fn failure(topic: &str, text: impl Into<String>, mend: impl Into<String>) -> Self {
+        Self { grade: Grade::Failure, mend: Some(mend.into()), ..Self::ok(topic, text) }
+    }
+}
+
+/// What is wrong with the cluster, the worst first, each with what mends it.
+#[utoipa::path(get, path = "/v1/alerts", responses(
+    (status = 200, body = Vec<Finding>),
+    (status = 401, body = Refusal),
+))]
+pub(super) async fn alerts(backend: Backend) -> Output<Vec<Finding>> {
+    Ok(Json(backend.alerts().await?))
+}
+
+/// Those that are not in order, the worst first.
+pub fn of(findings: impl IntoIterator<Item = Finding>) -> Vec<Finding> {
+    let mut alerts = Vec::from_iter(findings.into_iter().filter(|it| it.grade > Grade::Ok));
+    alerts.sort_by_key(|alert| Reverse(alert.grade));
+    alerts
+}
+
+/// Of a cluster that has a location for backups. What fails or is overdue is among its warnings.
+pub fn backups(state: impl Into<String>, is_any_verified: bool) -> Finding {
+    let mend = "talus backup create, or talus backup schedule --every 1day";
+    Finding::ok("backups", state).warn_if(!is_any_verified, "nothing is known to restore", mend)
+}
+
+/// All that a view tells, also what is in order.
+pub fn judge(view: &ClusterView) -> Vec<Finding> {
+    let mut findings = vec![quorum(view), versions(view)];
+    let others = [
+        ("members", "all follow", view.members.iter().filter_map(member).collect()),
+        ("network", "those that answer reach each other", unreached(view)),
+        ("machines", "clocks agree, disks have room, no identity is there twice", warnings(view)),
+    ];
+    for (topic, fine, troubles) in others {
+        findings.extend(troubles.is_empty().then(|| Finding::ok(topic, fine)));
+        let finding = |(text, mend): Trouble| Finding::warning(topic, text, mend);
+        findings.extend(troubles.into_iter().map(finding));
+    }
+    findings
+}
+
+/// What is wrong, and what mends it.
+type Trouble = (String, Option<String>);
+
+fn quorum(view: &ClusterView) -> Finding {
+    if view.health == Health::NoQuorum {
+        let mend = "start the missing voters; if they are lost for good: talus cluster recover";
+        return Finding::failure("quorum", view.sentence(), mend);
+    }
+    let (finding, voters) = (Finding::ok("quorum", view.quorum.to_string()), view.quorum.voters);
+    let why = match voters {
+        1 => "one voter survives no failure".into(),
+        _ => format!("{voters} voters survive no more failures than {}", voters - 1),
+    };
+    let any = view.members.iter().find(|member| member.id == view.node);
+    let mend = format!("on another machine: talus serve --join {}", any.map_or("", |it| &it.resp));
+    finding.warn_if(voters == 1 || voters.is_multiple_of(2), &why, mend)
+}
+
+fn versions(view: &ClusterView) -> Finding {
+    let named =
+        |it: &MemberView| Some(format!("{} (feature level {})", it.version.as_ref()?, it.level?));
+    let versions = Vec::from_iter(view.members.iter().filter_map(named).collect::<BTreeSet<_>>());
+    let mend =
+        "talus cluster drain MEMBER, and start it as the newest version, one after the other";
+    let finding = Finding::ok("versions", versions.join(", "));
+    finding.warn_if(versions.len() > 1, "what the newer one brings cannot be used", mend)
+}
+
+fn member(member: &MemberView) -> Option<Trouble> {
+    let MemberView { id, resp, state, .. } = member;
+    let mend = match state {
+        State::Healthy => return None,
+        State::CatchingUp => "wait: talus cluster status --watch".into(),
+        State::Drained => format!("talus cluster undrain {id}"),
+        State::Unreachable => {
+            format!("start it; if it is gone for good: talus cluster remove {id}")
+        }
+        State::Refused => format!("talus cluster remove {id}, and let it join again"),
+        State::Diverged => format!("talus cluster rebuild {id}"),
+    };
+    Some((format!("node {id} at {resp} is {}", state.word()), Some(mend)))
+}
+
+/// Members that run, and that another one does not reach where they say they are.
+fn unreached(view: &ClusterView) -> Vec<Trouble> {
+    let there = || view.members.iter().filter(|member| member.state.takes_part());
+    let pairs = there().flat_map(|from| there().map(move |to| (from, to)));
+    let trouble = |(from, to): (&MemberView, &MemberView)| {
+        let mend = format!("open that port, or start node {} with --advertise HOST", to.id);
+        (format!("node {} does not reach node {} at {}", from.id, to.id, to.rpc), Some(mend))
+    };
+    pairs.filter(|(from, to)| from.unheard.contains(&to.id)).map(trouble).collect()
+}
+
+/// They say themselves what to do, after their last semicolon; those about backups do not.
+fn warnings(view: &ClusterView) -> Vec<Trouble> {
+    let trouble = |warning: &String| match warning.rsplit_once("; ") {
+        Some((text, mend)) => (text.into(), Some(mend.into())),
+        None => (warning.clone(), Some("talus backup list, then talus backup create".into())),
+    };
+    view.warnings.iter().map(trouble).collect()
+}
+
+impl State {
+    /// As people read it.
+    pub fn word(self) -> &'static str {
+        match self {
+            State::Healthy => "healthy",
+            State::CatchingUp => "catching up",
+            State::Drained => "drained",
+            State::Unreachable => "unreachable",
+            State::Refused => "refused",
+            State::Diverged => "DIVERGED",
+        }
+    }
+}
+
+impl ClusterView {
+    /// How the cluster is, in one sentence.
+    pub fn sentence(&self) -> String {
+        let members = self.members.len();
+        let is_away = |state: State| !state.takes_part() || state == State::Drained;
+        let away = self.members.iter().filter(|member| is_away(member.state)).count();
+        let behind = self.members.iter().filter(|member| member.state == State::CatchingUp).count();
+        let quorum = &self.quorum;
+        match self.health {
+            Health::Healthy => {
+                format!("healthy: {members} of {members} nodes, can lose {}", quorum.spare)
+            }
+            Health::Degraded => {
+                let spare = quorum.spare;
+                format!(
+                    "degraded: {away} of {members} nodes away, {behind} catching up, can lose {spare}"
+                )
+            }
+            Health::NoQuorum if quorum.holds() => "no leader yet".into(),
+            Health::NoQuorum => {
+                let Quorum { reachable, voters, needed, .. } = quorum;
+                format!("no quorum: {reachable} of {voters} voters there, {needed} needed")
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::admin::tests::facts;
+
+    fn troubles(states: &[State], change: impl FnOnce(&mut [MemberView])) -> Vec<String> {
+        let mut facts = facts(states);
+        change(&mut facts.members);
+        let findings = judge(&facts.into()).into_iter().filter(|it| it.grade > Grade::Ok);
+        findings.map(|finding| finding.text).collect()
+    }
+
+    #[test]
+    fn what_is_wrong_with_a_cluster_is_found() {
+        let three = [State::Healthy; 3];
+        assert!(troubles(&three, |_| ()).is_empty());
+        assert!(
+            troubles(&three[..2], |_| ())[0].ends_with("2 voters survive no more failures than 1")
+        );
+        assert!(troubles(&three, |all| all[1].level = Some(2))[0].contains("(feature level 2)"));
+        let one_way = troubles(&three, |all| all[1].unheard = vec![3]);
+        assert_eq!(one_way, ["node 2 does not reach node 3 at 10.0.0.3:16379"]);
+        let away = troubles(&[State::Healthy, State::Healthy, State::Unreachable], |all| {
+            all[1].unheard = vec![3]
+        });
+        assert_eq!(away, ["node 3 at 10.0.0.3:6379 is unreachable"]);
+    }
+
+    #[test]
+    fn the_worst_comes_first_and_each_says_what_to_do() {
+        let mut facts = facts(&[State::Healthy, State::Unreachable, State::Unreachable]);
+        facts.warnings = vec!["the disk of node 1 is full; make room on it".into()];
+        let alerts = of([backups("none", false)].into_iter().chain(judge(&facts.into())));
+        let topics = Vec::from_iter(alerts.iter().map(|alert| &alert.topic));
+        assert_eq!(topics, ["quorum", "backups", "members", "members", "machines"]);
+        assert!(alerts.iter().all(|alert| alert.mend.is_some()));
+        assert_eq!(alerts[4].mend.as_deref(), Some("make room on it"));
+    }
+}

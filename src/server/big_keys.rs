@@ -1,0 +1,99 @@
+//! Keeps the list of big keys true: measures again those that it has, and walks all keys for those that it lacks.
+//!
+//! Invariants
+//! * The walk takes at most a two-hundredth of one thread's time, and pushes nothing out of the caches.
+//! * It writes nothing, and nobody waits for it.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use storage::{SLOTS, Store, View, Walk, slot_of};
+use tokio::time::sleep;
+
+use super::look::{LOG_TIME, Looks};
+use super::{Server, now};
+use crate::config::Consistency;
+use crate::telemetry::big_keys::BigKeys;
+
+const PERIOD: Duration = Duration::from_secs(1);
+/// Between two walks of the same store.
+const REST: Duration = Duration::from_secs(600);
+/// Keys of one step of a walk.
+const STEP_KEYS: usize = 2000;
+/// After a step the walk pauses for so many times as long.
+const PAUSES: u32 = 200;
+
+/// For as long as the node runs.
+pub async fn watch_big_keys(server: Arc<Server>) {
+    tokio::join!(measure_regularly(&server), walk_regularly(&server));
+}
+
+async fn measure_regularly(server: &Server) {
+    let list = &server.telemetry.big_keys;
+    loop {
+        sleep(PERIOD).await;
+        let replica = server.replica.load_full();
+        for (_, big) in list.ranking() {
+            let header = |view: &mut View<'_>| view.header(&big.key);
+            let told =
+                Looks::new(&replica).until_told(big.db, Consistency::Stale, Vec::new, header);
+            if let Ok(Some(Ok(header))) = told.await {
+                list.measured(big.db, &big.key, header.map(|it| (it.kind, it.size)));
+            }
+        }
+    }
+}
+
+async fn walk_regularly(server: &Arc<Server>) {
+    let (mut walked, mut due) = (Weak::new(), now());
+    loop {
+        sleep(PERIOD).await;
+        // A snapshot from the leader is another store.
+        let store = Arc::downgrade(&server.replica.load().current.load_full());
+        if now() >= due || !store.ptr_eq(&walked) {
+            if let Err(error) = walk(server, &store).await {
+                tracing::warn!(%error, "the search for big keys cannot read the data; check the disk");
+            }
+            (walked, due) = (store, now() + REST);
+        }
+    }
+}
+
+/// Ends early when the store is gone.
+async fn walk(server: &Arc<Server>, store: &Weak<Store>) -> storage::Result<()> {
+    for db in store.upgrade().map(|store| store.stats().dbs).unwrap_or_default() {
+        let mut after = None;
+        while let Some(store) = store.upgrade() {
+            let (telemetry, begun) = (Arc::clone(&server.telemetry), now());
+            let stepped = tokio::task::spawn_blocking(move || {
+                step(&store.snapshot()?.view(db.db, LOG_TIME), after, &telemetry.big_keys)
+            });
+            after = stepped.await.unwrap_or(Ok(None))?;
+            sleep(begun.elapsed() * PAUSES).await;
+            if after.is_none() {
+                break;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Offers the keys that follow one, or the first ones. Returns the last of them, unless there are no more.
+fn step(view: &View<'_>, after: Option<Bytes>, list: &BigKeys) -> storage::Result<Option<Bytes>> {
+    let slot = after.as_deref().map_or(0, slot_of);
+    let (mut after, mut left, mut last) = (after, STEP_KEYS, None);
+    view.for_each_key_in(slot..SLOTS, |key, header| {
+        if let Some(after) = after.take().filter(|after| slot_of(key) == slot && key < &after[..]) {
+            return Walk::SkipTo(after);
+        }
+        list.offer(view.db(), key, header.kind, header.size);
+        left -= 1;
+        if left > 0 {
+            return Walk::Next;
+        }
+        last = Some(Bytes::copy_from_slice(key));
+        Walk::Stop
+    })?;
+    Ok(last)
+}

@@ -1,0 +1,122 @@
+//! What has happened, as far as this process has seen it: the last few thousand events, in memory.
+
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use std::collections::VecDeque;
+use utoipa::ToSchema;
+
+/// More than one a second for an hour.
+const EVENTS_MAX: usize = 4096;
+
+/// The events that are kept.
+#[derive(Debug, Default)]
+pub struct History(Mutex<VecDeque<Event>>);
+
+impl History {
+    /// Keeps one, and forgets the oldest if need be. Times never fall, whatever clocks do.
+    pub fn add(&self, mut event: Event) {
+        let mut events = self.0.lock();
+        event.time_ms = event.time_ms.max(events.back().map_or(0, |last| last.time_ms));
+        if events.len() == EVENTS_MAX {
+            events.pop_front();
+        }
+        events.push_back(event);
+    }
+
+    /// Those that are `wanted`, the oldest first.
+    pub fn events(&self, wanted: impl Fn(&Event) -> bool) -> Vec<Event> {
+        self.0.lock().iter().filter(|event| wanted(event)).cloned().collect()
+    }
+
+    /// From when on it tells the topology.
+    pub fn begins_ms(&self) -> Option<u64> {
+        self.0.lock().iter().find(|event| event.topology.is_some()).map(|event| event.time_ms)
+    }
+}
+
+/// Something that happened to the cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Event {
+    /// When, in milliseconds since 1970 by the clocks of the majority.
+    pub time_ms: u64,
+    /// What.
+    pub kind: EventKind,
+    /// To whom.
+    pub member: Option<u64>,
+    /// The same for people.
+    #[schema(example = "node 2 at 10.0.0.2:6379 leads in term 3, after node 1")]
+    pub text: String,
+    /// The cluster afterwards; none if it only concerns the machine of one member.
+    pub topology: Option<Topology>,
+}
+
+/// The kinds of events.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum EventKind {
+    /// A member has started.
+    Started,
+    /// A member leads.
+    Leader,
+    /// Nobody leads.
+    NoLeader,
+    /// There is a new member.
+    Joined,
+    /// A member was removed.
+    Left,
+    /// A member got a vote.
+    Promoted,
+    /// A member lost its vote.
+    Demoted,
+    /// A member does not answer.
+    Away,
+    /// It answers again.
+    Back,
+    /// A member took a snapshot, or installed one.
+    Snapshot,
+    /// Something is wrong with the disk or the clock of a member.
+    Trouble,
+    /// That is over.
+    Mended,
+    /// One that a later version knows.
+    #[serde(other)]
+    Other,
+}
+
+/// Who is what.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct Topology {
+    /// The leader, if one is known.
+    pub leader: Option<u64>,
+    /// The term.
+    pub term: u64,
+    /// Members with a vote.
+    pub voters: Vec<u64>,
+    /// Members without.
+    pub learners: Vec<u64>,
+    /// Those of both that do not answer.
+    pub away: Vec<u64>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_oldest_are_forgotten_and_time_does_not_fall() {
+        let history = History::default();
+        for time_ms in (0..5000).chain([7]) {
+            let (kind, text) = (EventKind::Leader, String::new());
+            history.add(Event {
+                time_ms,
+                kind,
+                member: None,
+                text,
+                topology: Some(Topology::default()),
+            });
+        }
+        assert_eq!(history.begins_ms(), Some(5001 - EVENTS_MAX as u64));
+        assert_eq!(history.events(|event| event.time_ms == 4999).len(), 2);
+    }
+}
