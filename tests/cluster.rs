@@ -56,6 +56,8 @@ mod passwords;
 mod pika;
 #[path = "cluster/mod.rs"]
 mod processes;
+#[path = "cluster/prometheus.rs"]
+mod prometheus;
 #[path = "cluster/pubsub.rs"]
 mod pubsub;
 #[path = "cluster/quorum.rs"]
@@ -85,8 +87,12 @@ mod stats;
 mod strangers;
 #[path = "cluster/sync.rs"]
 mod sync;
+#[path = "cluster/telemetry.rs"]
+mod telemetry;
 #[path = "cluster/tls.rs"]
 mod tls;
+#[path = "cluster/traces.rs"]
+mod traces;
 #[path = "cluster/tracking.rs"]
 mod tracking;
 #[path = "cluster/upgrade.rs"]

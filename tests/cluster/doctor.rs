@@ -77,9 +77,10 @@ fn top_shows_what_clients_do() {
     let (node, load) = (&cluster.nodes[0], Load::start(&cluster.addresses(), "t"));
     cluster.wait_for("a rate", |_| {
         let (_, text) = talus(&["top", "--count", "2", "--url", &url_at(node.port, "")]);
-        let cells: Vec<&str> = text.lines().last().unwrap().split_whitespace().collect();
+        let cells: Vec<&str> =
+            text.lines().rfind(|it| it.contains("leader")).unwrap().split_whitespace().collect();
         assert_eq!(cells[1], node.address(), "{text}");
-        !["0", "–"].contains(&cells[4])
+        !["0", "–"].contains(&cells[4]) && text.contains(" ms ")
     });
     load.stop();
 }

@@ -1,14 +1,14 @@
 //! Debian's `prometheus-redis-exporter`, unchanged, finds true numbers at a leader and at a follower.
 
 use std::net::TcpStream;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
-use crate::processes::{Cluster, Node, free_port};
+use crate::processes::{Cluster, Node, Tool, free_port};
 
 const PROGRAM: &str = "prometheus-redis-exporter";
 
 struct Exporter {
-    child: Child,
+    process: Tool,
     address: String,
 }
 
@@ -23,7 +23,7 @@ impl Exporter {
             "-export-client-list",
             "-include-config-metrics",
         ]);
-        Some(Self { child: command.stderr(Stdio::piped()).spawn().ok()?, address })
+        Some(Self { process: Tool::start(command.stderr(Stdio::piped()))?, address })
     }
 
     fn assert_finds(&self, node: &Node, lines: &[&str]) {
@@ -35,16 +35,8 @@ impl Exporter {
     }
 
     fn log(mut self) -> String {
-        self.child.kill().unwrap();
-        std::io::read_to_string(self.child.stderr.take().unwrap()).unwrap()
-    }
-}
-
-impl Drop for Exporter {
-    fn drop(&mut self) {
-        // It may have ended.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        self.process.0.kill().unwrap();
+        std::io::read_to_string(self.process.0.stderr.take().unwrap()).unwrap()
     }
 }
 
@@ -57,6 +49,7 @@ const REQUESTS: &[&str] = &[
     "XREADGROUP GROUP group me STREAMS stream >",
     "CLIENT TRACKING ON",
     "GET nothing",
+    "SETRANGE a:b,c=d 100000 x",
     "INCR list",
     "DEBUG SLEEP 0.02",
     "SUBSCRIBE news",
@@ -66,13 +59,29 @@ const REQUESTS: &[&str] = &[
 const EVERYWHERE: &[&str] = &[
     "redis_up 1",
     "redis_exporter_last_scrape_error{err=\"\"} 0",
-    "redis_db_keys{db=\"db0\"} 3",
+    "redis_db_keys{db=\"db0\"} 4",
     "redis_db_keys_expiring{db=\"db0\"} 1",
     "redis_key_size{db=\"db0\",key=\"list\"} 3",
     "redis_stream_group_messages_pending{db=\"db0\",group=\"group\",stream=\"stream\"} 1",
     "redis_config_maxclients ",
     "redis_connected_clients_details{",
     "redis_memory_used_bytes ",
+];
+/// What else the exporter's own board for Grafana (763) draws, at a node that has had requests.
+const ON_ITS_BOARD: &[&str] = &[
+    "redis_uptime_in_seconds ",
+    "redis_connected_clients ",
+    "redis_blocked_clients ",
+    "redis_memory_max_bytes ",
+    "redis_commands_processed_total ",
+    "redis_commands_total{",
+    "redis_commands_duration_seconds_total{",
+    "redis_keyspace_hits_total ",
+    "redis_keyspace_misses_total ",
+    "redis_net_input_bytes_total ",
+    "redis_net_output_bytes_total ",
+    "redis_expired_keys_total ",
+    "redis_evicted_keys_total ",
 ];
 const AT_THE_LEADER: &[&str] = &[
     "redis_connected_slaves 2",
@@ -99,8 +108,9 @@ fn the_exporter_for_redis_reads_every_node() {
     // After a read it has applied all of that.
     follower.ask(&["DBSIZE"]);
     cluster.wait_for("the exporter", |_| TcpStream::connect(&exporter.address).is_ok());
-    exporter.assert_finds(leader, &[EVERYWHERE, AT_THE_LEADER].concat());
-    exporter.assert_finds(follower, &[EVERYWHERE, &["redis_master_link_up{"]].concat());
+    exporter.assert_finds(leader, &[EVERYWHERE, ON_ITS_BOARD, AT_THE_LEADER].concat());
+    exporter
+        .assert_finds(follower, &[EVERYWHERE, ON_ITS_BOARD, &["redis_master_link_up{"]].concat());
     let log = exporter.log();
     assert!(!log.contains("level=error"), "{log}");
 }

@@ -212,6 +212,13 @@ impl Node {
         ureq::get(url_at(self.port, path)).call().unwrap().body_mut().read_json().unwrap()
     }
 
+    /// A series of `/metrics`, if it is there.
+    pub fn metric(&self, series: &str) -> Option<f64> {
+        let answer = ureq::get(url_at(self.port, "/metrics")).call();
+        let text = answer.unwrap().body_mut().read_to_string().unwrap();
+        text.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' ')?.parse().ok())
+    }
+
     /// Whether HTTP says that clients should be sent here.
     pub fn is_ready(&self) -> bool {
         ureq::get(url_at(self.port, "/health/ready")).call().is_ok()
@@ -266,6 +273,24 @@ impl Drop for Node {
             eprintln!("--- node {}", self.port);
             tail.iter().rev().for_each(|line| eprintln!("{line}"));
         }
+    }
+}
+
+/// A process of another program. Dropping it kills it.
+pub struct Tool(pub Child);
+
+impl Tool {
+    /// None if the program is not there.
+    pub fn start(command: &mut Command) -> Option<Self> {
+        command.spawn().ok().map(Self)
+    }
+}
+
+impl Drop for Tool {
+    fn drop(&mut self) {
+        // It may have ended.
+        let _ = self.0.kill();
+        let _ = self.0.wait();
     }
 }
 

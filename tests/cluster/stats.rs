@@ -2,7 +2,7 @@
 
 use resp::Reply;
 
-use crate::processes::{Cluster, Node, url_at};
+use crate::processes::{Cluster, Node};
 
 /// calls, rejected_calls and failed_calls of a command.
 fn calls(node: &Node, command: &str) -> [u64; 3] {
@@ -40,14 +40,6 @@ fn calls_are_counted_where_they_are_carried_out() {
     assert_eq!(calls(node, "watch")[2], 1);
 }
 
-/// A number of `/metrics`.
-fn metric(node: &Node, name: &str) -> f64 {
-    let url = url_at(node.port, "/metrics");
-    let text = ureq::get(&url).call().unwrap().body_mut().read_to_string().unwrap();
-    let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-    value.unwrap_or_else(|| panic!("no {name} in {text}")).parse().unwrap()
-}
-
 #[test]
 fn a_reset_is_seen_in_info_and_not_in_the_metrics() {
     let cluster = Cluster::start(1);
@@ -60,7 +52,7 @@ fn a_reset_is_seen_in_info_and_not_in_the_metrics() {
         "talus_command_seconds_count{command=\"incr\"}",
         "talus_write_stage_seconds_count{stage=\"total\"}",
     ];
-    let before = series.map(|name| metric(node, name));
+    let before = series.map(|name| node.metric(name).unwrap());
     assert_eq!(calls(node, "incr")[0], 50);
     node.ask(&["CONFIG", "RESETSTAT"]);
     node.ask(&["INCR", "k"]);
@@ -68,7 +60,7 @@ fn a_reset_is_seen_in_info_and_not_in_the_metrics() {
     assert!(node.number("total_commands_processed") < 50);
     assert!(node.number("entries_proposed") < 50);
     for (name, before) in series.into_iter().zip(before) {
-        assert!(metric(node, name) > before, "{name} was {before}");
+        assert!(node.metric(name) > Some(before), "{name} was {before}");
     }
 }
 
