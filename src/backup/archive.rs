@@ -4,8 +4,9 @@ use bytes::Bytes;
 use prost::Message;
 use raft::Committed;
 use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::{Repository, Result};
+use super::{Error, Repository, Result};
 
 /// A segment is ended when it has so much.
 pub const SEGMENT_BYTES: usize = 4 << 20;
@@ -20,6 +21,25 @@ pub struct Span {
     pub after: u64,
     /// Its last entry.
     pub last: u64,
+    /// Tells that entry from one of another history with the same index. None until an entry is archived.
+    pub fingerprint: Option<u64>,
+}
+
+impl Span {
+    /// One that has no entries yet.
+    pub fn after(index: u64) -> Self {
+        Self { after: index, last: index, fingerprint: None }
+    }
+
+    /// Whether a log has another entry in the place of the last one.
+    pub fn contradicts(&self, last: &Committed) -> bool {
+        self.fingerprint.is_some_and(|noted| noted != fingerprint(last))
+    }
+}
+
+/// Terms are used again after a cluster was set back, the time and the seed in a command are not.
+fn fingerprint(entry: &Committed) -> u64 {
+    xxh3_64_with_seed(entry.command.as_deref().unwrap_or_default(), entry.term)
 }
 
 /// Which entries an object holds.
@@ -50,7 +70,17 @@ impl Repository {
     /// # Errors
     /// When the location cannot be read.
     pub async fn archived(&self) -> Result<Option<Span>> {
-        self.location.find_json(&self.path(ARCHIVED)).await
+        match self.location.find_json(&self.path(ARCHIVED)).await {
+            Ok(None) | Err(Error::Damaged { .. }) => self.listed_span().await,
+            noted => noted,
+        }
+    }
+
+    /// The same by the names of objects, for when the note is lost.
+    async fn listed_span(&self) -> Result<Option<Span>> {
+        let Some(newest) = self.backups().await?.pop() else { return Ok(None) };
+        let last = reach(&self.segments().await?, newest.id.index);
+        Ok(Some(Span { last, ..Span::after(newest.id.index) }))
     }
 
     /// Has the archive go on after a log index, whatever it has so far.
@@ -58,7 +88,7 @@ impl Repository {
     /// # Errors
     /// When the location cannot be written to.
     pub async fn restart_archive(&self, after: u64) -> Result<Span> {
-        self.note(Span { after, last: after }).await
+        self.note(Span::after(after)).await
     }
 
     /// Archives the entries that follow a span, and returns it with them.
@@ -69,20 +99,11 @@ impl Repository {
         let follows = entries.iter().zip(span.last + 1..).all(|(entry, at)| entry.index == at);
         assert!(follows && !entries.is_empty(), "the log is archived without gaps");
         let segment = Segment { first: span.last + 1, last: span.last + entries.len() as u64 };
+        let fingerprint = entries.last().map(fingerprint);
         let entries = entries.into_iter().map(|it| Entry { command: it.command, term: it.term });
         let content = Entries { entries: entries.collect() }.encode_to_vec();
         self.location.put(&self.name(LOG, segment.name()), content).await?;
-        self.note(Span { last: segment.last, ..span }).await
-    }
-
-    /// Begins the archive after a log index, unless there is one whose end can be read.
-    pub(super) async fn begin_archive(&self, after: u64) -> Result<()> {
-        match self.archived().await {
-            Ok(None) | Err(super::Error::Damaged { .. }) => {
-                self.restart_archive(after).await.map(drop)
-            }
-            found => found.map(drop),
-        }
+        self.note(Span { last: segment.last, fingerprint, ..span }).await
     }
 
     async fn note(&self, span: Span) -> Result<Span> {

@@ -36,15 +36,19 @@ impl Checkpoint {
         };
         on_disk(dir, take).await
     }
+
+    /// The last log entry that it holds.
+    pub fn index(&self) -> u64 {
+        self.id.index
+    }
 }
 
 impl Repository {
-    /// Makes a backup of a checkpoint, which is of no use afterwards. From then on the log is archived.
+    /// Makes a backup of a checkpoint, which is of no use afterwards.
     ///
     /// # Errors
     /// When the location fails, or another backup is finished first; then there is none of this checkpoint.
     pub async fn create(&self, mut checkpoint: Checkpoint, meter: &Meter) -> Result<BackupId> {
-        self.begin_archive(checkpoint.id.index).await?;
         let base = self.backups().await?.pop();
         // Whatever the clocks of two nodes say.
         let earliest = base.map_or(0, |base| base.id.time_ms.saturating_add(1));

@@ -81,6 +81,12 @@ pub enum Error {
     /// What is asked for is in no backup, nor in the archive.
     #[error("{0}")]
     OutOfReach(String),
+    /// The cluster was set back, and uses log indexes again.
+    #[error(
+        "the archive is of another history of this cluster, as after a start from older copies of its disks: \
+         nothing is backed up until its folder {0} is moved away, or the nodes have another --backup-location"
+    )]
+    OtherHistory(String),
     /// Two backups were taken at once.
     #[error("another backup was finished meanwhile, so this one is withdrawn")]
     Overtaken,

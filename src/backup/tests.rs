@@ -76,7 +76,7 @@ impl World {
 
     async fn archive(&self, first: u64, last: u64) {
         let entries = self.log[first as usize - 1..last as usize].to_vec();
-        self.repository.archive(Span { after: 0, last: first - 1 }, entries).await.unwrap();
+        self.repository.archive(Span::after(first - 1), entries).await.unwrap();
     }
 
     /// Log index and keys of what is restored.
@@ -148,6 +148,20 @@ async fn no_earlier_state_is_taken_for_one_whose_segment_is_missing() {
     assert_eq!(world.restore(Target { before_flush: true, ..at(3) }).await, Ok((2, 1)));
     repository.delete(LOG, vec![segments[3].name()]).await.unwrap();
     assert!(is_refused(Target::default()).await);
+}
+
+#[tokio::test]
+async fn the_archive_goes_on_without_the_note_of_its_end() {
+    let mut world = World::new();
+    world.write(&["SET a x"]);
+    world.backup().await;
+    world.write(&["SET b x"]);
+    world.archive(2, 2).await;
+    let note = world.dir.path().join("backups/c/archived");
+    for lose in [|note| std::fs::write(note, "noise"), std::fs::remove_file] {
+        lose(note.clone()).unwrap();
+        assert_eq!(world.repository.archived().await, Ok(Some(Span { last: 2, ..Span::after(1) })));
+    }
 }
 
 #[tokio::test]
@@ -244,7 +258,11 @@ fn what_is_due_follows_from_the_newest_backup() {
     let schedule = Schedule { every_s: 10, since_ms: 0 };
     let id = BackupId { time_ms: 1000, index: 5, node: 1 };
     let due = |check, after, now_ms| {
-        schedule.due(Some(Backup { id, check }), Some(Span { after, last: 9 }), now_ms)
+        schedule.due(
+            Some(Backup { id, check }),
+            Some(Span { last: 9, ..Span::after(after) }),
+            now_ms,
+        )
     };
     assert_eq!(schedule.due(None, None, 0), Some(Task::Create));
     assert_eq!(due(Check::Verified, 5, 10_999), None);

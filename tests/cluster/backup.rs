@@ -297,6 +297,32 @@ fn a_follower_archives_what_its_leader_does_not() {
 }
 
 #[test]
+fn a_cluster_that_is_set_back_adds_nothing_to_the_backups_of_its_lost_future() {
+    let backups = Backups::new();
+    let mut cluster = Cluster::start_with(1, &["--backup-location", &backups.location]);
+    let (older, mut node) = (backups.path("older"), cluster.nodes.remove(0));
+    node.stop();
+    assert!(Command::new("cp").arg("-r").arg(node.dir()).arg(&older).status().unwrap().success());
+    node.restart();
+    (0..20).for_each(|key| drop(node.say(&format!("SET future:{key} 1"))));
+    backups.create(&node);
+    node.kill();
+
+    let args = ["--backup-location", &backups.location, "--original-is-gone"];
+    let node = Node::start_in(older.into(), &args);
+    // Before it has reached the log index of the backup, and after.
+    for writes in [0, 40] {
+        (0..writes).for_each(|key| drop(node.say(&format!("SET present:{key} 1"))));
+        backups.ask(&node, &["create"], 1, &["another history"]);
+        eventually("a warning", || warns(&node, "another history"));
+    }
+    backups.read("verify", &[], 0, &[" 20 keys"]);
+    std::fs::rename(&backups.location, backups.path("lost")).unwrap();
+    backups.create(&node);
+    backups.read("verify", &[], 0, &[" 40 keys"]);
+}
+
+#[test]
 fn the_log_waits_for_a_location_that_fails_but_not_for_ever() {
     let backups = Backups::new();
     let short = ["log_segment_bytes", "log_keep_bytes", "snapshot_log_bytes"];

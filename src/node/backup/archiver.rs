@@ -7,10 +7,13 @@
 //! Invariants
 //! * Every node keeps the log that is not archived, but no more of it than for a slow member.
 //! * Only the leader lets the archive go on after a gap, and only when the others have had time to fill it.
+//! * Nobody adds to an archive whose last entry is not in its own history, and no backup is ahead of the archive.
+//!   So a cluster that was set back as a whole, which keeps its id, mixes nothing into what it has left there.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use raft::Committed;
 use tokio::time::MissedTickBehavior;
 
 use crate::backup::{Error, Location, Repository, Result, SEGMENT_BYTES, Span};
@@ -42,6 +45,45 @@ pub(super) async fn run(server: Arc<Server>, location: Location) {
         let error = archiver.round(&server, &replica, leads).await.err();
         server.backups.known.lock().archive_error = error;
     }
+}
+
+/// Archives the log up to the index of a backup that is about to be written. The first one begins the archive so.
+pub(super) async fn catch_up(repository: &Repository, replica: &Replica, index: u64) -> Result<()> {
+    let found = repository.archived().await?;
+    let mut span = found.unwrap_or(Span::after(index.saturating_sub(1)));
+    if !is_own(repository, replica, span).await? {
+        return Err(Error::OutOfReach("there is no quorum".into()));
+    }
+    while span.last < index {
+        let entries = entries_after(replica, span.last, SEGMENT_BYTES).await?;
+        span = match found {
+            _ if !entries.is_empty() => repository.archive(span, entries).await?,
+            None => repository.restart_archive(index).await?,
+            // A gap is the leader's to declare.
+            Some(_) => break,
+        };
+    }
+    Ok(())
+}
+
+/// Fails if an archive is of another history. False if this node cannot tell now.
+async fn is_own(repository: &Repository, replica: &Replica, span: Span) -> Result<bool> {
+    let is_applied = || span.last <= replica.consensus.applied();
+    // What is archived was committed, so it is applied here after a barrier.
+    if !is_applied() && replica.consensus.read_index().await.is_err() {
+        return Ok(false);
+    }
+    let before_last = span.last.saturating_sub(1);
+    let differs = |own: Vec<Committed>| own.first().is_some_and(|entry| span.contradicts(entry));
+    match is_applied() && !differs(entries_after(replica, before_last, 1).await?) {
+        true => Ok(true),
+        false => Err(Error::OtherHistory(repository.cluster().into())),
+    }
+}
+
+async fn entries_after(replica: &Replica, index: u64, bytes: usize) -> Result<Vec<Committed>> {
+    let entries = replica.consensus.applied_after(&replica.wal, index, bytes).await;
+    entries.map_err(|why| Error::local("the log".as_ref(), why))
 }
 
 fn life_of(replica: &Replica) -> (raft::ClusterId, raft::NodeId) {
@@ -78,6 +120,11 @@ impl Archiver {
         // A slow node may have written down less than there is.
         let known = server.backups.known.lock().archived;
         let mut span = found.map(|found| known.filter(|it| it.last > found.last).unwrap_or(found));
+        if let Some(new) = span.filter(|_| span != known)
+            && !is_own(&self.repository, replica, new).await?
+        {
+            return Ok(());
+        }
         self.note(server, replica, span);
         while let Some(behind) = span.filter(|span| span.last < due) {
             let Some(longer) = self.extend(replica, behind, leads).await? else { return Ok(()) };
@@ -90,8 +137,7 @@ impl Archiver {
 
     /// Archives one segment more, unless that is for another node to do.
     async fn extend(&mut self, replica: &Replica, span: Span, leads: bool) -> Result<Option<Span>> {
-        let entries = replica.consensus.applied_after(&replica.wal, span.last, SEGMENT_BYTES).await;
-        let entries = entries.map_err(|why| Error::local("the log".as_ref(), why))?;
+        let entries = entries_after(replica, span.last, SEGMENT_BYTES).await?;
         if !entries.is_empty() {
             return self.repository.archive(span, entries).await.map(Some);
         }
@@ -108,7 +154,8 @@ impl Archiver {
 
     fn note(&mut self, server: &Server, replica: &Replica, span: Option<Span>) {
         let mut known = server.backups.known.lock();
-        known.needed_after = span.map_or(self.seen.0, |span| span.last);
+        // The last archived entry, too, for `is_own`.
+        known.needed_after = span.map_or(self.seen.0, |span| span.last).saturating_sub(1);
         self.kept = Box::new(replica.consensus.keep_log_after(known.needed_after));
         let before = std::mem::replace(&mut known.archived, span);
         if before != span {

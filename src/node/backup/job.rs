@@ -100,6 +100,7 @@ impl Work {
         self.replica.consensus.read_index().await?;
         let (store, node) = (self.replica.current.load_full(), self.replica.identity.node);
         let checkpoint = Checkpoint::take(store, node, &self.replica.backup_dir()).await?;
+        super::archiver::catch_up(&self.repository, &self.replica, checkpoint.index()).await?;
         Ok(self.repository.create(checkpoint, &self.meter).await?)
     }
 
