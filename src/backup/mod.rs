@@ -1,7 +1,8 @@
 //! Backups, and the archive of the log: what they consist of, how they are written, pruned and restored.
 //!
 //! ```text
-//! LOCATION/schedule                          how often backups are taken
+//! LOCATION/schedule                          for clusters that have none of their own
+//! LOCATION/CLUSTER/schedule                  how often backups are taken
 //! LOCATION/CLUSTER/backups/ID                the manifest of a backup, written last
 //! LOCATION/CLUSTER/backups/ID.verified       what came of restoring it; or ID.damaged
 //! LOCATION/CLUSTER/files/ID.NAME.N           a chunk of a file of a checkpoint; later backups share it

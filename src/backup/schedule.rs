@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Backup, BackupId, Check, Location, Result, Span};
+use super::{Backup, BackupId, Check, Repository, Result, Span};
 
 const SCHEDULE: &str = "schedule";
 
@@ -25,13 +25,16 @@ pub enum Task {
     Verify(BackupId),
 }
 
-impl Location {
-    /// The schedule, if there is one.
+impl Repository {
+    /// The schedule of this cluster. One that never had any, as after a restore, follows the last that was set here.
     ///
     /// # Errors
     /// When the location cannot be read.
     pub async fn schedule(&self) -> Result<Option<Schedule>> {
-        Ok(self.find_json::<Option<Schedule>>(SCHEDULE).await?.flatten())
+        match self.location.find_json(&self.path(SCHEDULE)).await? {
+            Some(own) => Ok(own),
+            None => Ok(self.location.find_json(SCHEDULE).await?.flatten()),
+        }
     }
 
     /// Sets it, or ends it.
@@ -39,7 +42,10 @@ impl Location {
     /// # Errors
     /// When the location cannot be written to.
     pub async fn set_schedule(&self, schedule: Option<Schedule>) -> Result<()> {
-        self.put_json(SCHEDULE, &schedule).await
+        if schedule.is_some() {
+            self.location.put_json(SCHEDULE, &schedule).await?;
+        }
+        self.location.put_json(&self.path(SCHEDULE), &schedule).await
     }
 }
 

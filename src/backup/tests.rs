@@ -253,6 +253,22 @@ async fn a_meter_heeds_a_new_rate_while_it_waits() {
     tokio::time::timeout(Duration::from_secs(60), meter.pass(1 << 20)).await.unwrap();
 }
 
+#[tokio::test]
+async fn a_restored_cluster_inherits_the_schedule_and_changes_it_for_itself_alone() {
+    let world = World::new();
+    let (original, restored) = (&world.repository, world.repository.location.of("r"));
+    let every = |every_s| Some(Schedule { every_s, since_ms: 0 });
+    original.set_schedule(every(10)).await.unwrap();
+    assert_eq!(restored.schedule().await, Ok(every(10)));
+    for own in [every(20), None] {
+        restored.set_schedule(own).await.unwrap();
+        assert_eq!(
+            (original.schedule().await, restored.schedule().await),
+            (Ok(every(10)), Ok(own))
+        );
+    }
+}
+
 #[test]
 fn what_is_due_follows_from_the_newest_backup() {
     let schedule = Schedule { every_s: 10, since_ms: 0 };

@@ -84,7 +84,8 @@ async fn keep_schedule(server: Arc<Server>, location: Location) {
 /// Brings up to date what is known of the location.
 async fn look(server: &Server, location: &Location) -> backup::Result<Known> {
     let repository = location.of(server.replica.load().identity.cluster());
-    let found = tokio::try_join!(location.schedule(), repository.backups(), repository.archived());
+    let found =
+        tokio::try_join!(repository.schedule(), repository.backups(), repository.archived());
     let mut known = server.backups.known.lock();
     known.list_error = found.as_ref().err().cloned();
     let (schedule, backups, archived) = found?;
@@ -145,10 +146,9 @@ pub(super) async fn view(server: &Server) -> Result<BackupView, Refusal> {
 
 /// At the leader: sets the schedule. The others learn of it when they look next.
 pub(super) async fn set_schedule(server: &Server, interval: Interval) -> Result<Done, Refusal> {
-    let location = own_location(server)?;
     let since_ms = wall_clock_ms();
     let schedule = interval.every_s.map(|it| Schedule { every_s: it.get(), since_ms });
-    location.set_schedule(schedule).await?;
+    repository(server)?.set_schedule(schedule).await?;
     server.backups.changed.notify_one();
     let message = view(server).await?.schedule();
     Ok(Done { message, id: None, index: None })
