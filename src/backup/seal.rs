@@ -76,13 +76,13 @@ impl Key {
     fn decrypt(&self, name: &str, sealed: &[u8]) -> Result<Bytes, Flaw> {
         let (id, rest) = sealed.split_at_checked(ID_BYTES).ok_or(Flaw::Damaged)?;
         let (salt, body) = rest.split_at_checked(SALT_BYTES).ok_or(Flaw::Damaged)?;
-        if id != self.id {
-            return Err(Flaw::OtherKey);
-        }
         let ((cipher, nonce), mut body) = (self.cipher(salt), body.to_vec());
         let opened = cipher.open_in_place(nonce, Aad::from(name), &mut body);
-        let length = opened.map_err(|_| Flaw::Damaged)?.len();
-        Ok(Bytes::from(body).slice(..length))
+        match (opened.map(|content| content.len()), id == self.id) {
+            (Ok(length), true) => Ok(Bytes::from(body).slice(..length)),
+            (Err(_), false) => Err(Flaw::OtherKey),
+            _ => Err(Flaw::Damaged),
+        }
     }
 }
 
@@ -129,7 +129,7 @@ mod tests {
             for at in 0..object.len() {
                 let mut changed = object.to_vec();
                 changed[at] ^= 1;
-                assert!(open(key, "name", &changed.into()).is_err(), "byte {at}");
+                assert_eq!(open(key, "name", &changed.into()), Err(Flaw::Damaged), "byte {at}");
                 assert!(open(key, "name", &object.slice(..at)).is_err(), "{at} bytes");
             }
         }
