@@ -145,6 +145,10 @@ fn text(status: &Status) -> String {
         lines +=
             &format!("the copy was begun {} times; if that goes on, {advice}\n", status.copies);
     }
+    if status.is_source_stopped {
+        lines +=
+            "the source refuses writes, since a cut-over has begun: cut over again, or abort\n";
+    }
     lines.extend(status.problem.iter().map(|problem| format!("problem: {problem}\n")));
     lines + &status.left_out.lines("left out")
 }

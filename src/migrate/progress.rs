@@ -113,6 +113,9 @@ pub struct Status {
     pub lag_bytes: Option<u64>,
     /// Until the copy is whole, or the lag is gone; unknown if that does not come nearer.
     pub seconds_left: Option<u64>,
+    /// Whether a cut-over has made the source refuse writes.
+    #[serde(default)]
+    pub is_source_stopped: bool,
     /// Values and commands that do not exist here.
     pub left_out: Tally,
     /// Why it does not go on.

@@ -31,6 +31,10 @@ const CATCH_UP_MAX: Duration = Duration::from_secs(15);
 /// Between the two looks from which the time that is left follows.
 const SAMPLE: Duration = Duration::from_millis(500);
 
+/// For when nobody knows whether a migration has ended, or how.
+const BY_HAND: &str =
+    "if no migration runs any more and clients are to stay there, reset its min-replicas-to-write";
+
 /// Follows the source whenever this node leads and there is one.
 pub(super) async fn run(server: Arc<Server>) {
     loop {
@@ -160,6 +164,7 @@ async fn look(replica: &Replica) -> Result<Status, Refusal> {
         offset: progress.replication_id.is_some().then_some(progress.offset),
         lag_bytes: state.as_ref().ok().and_then(|state| state.lag(&progress)),
         seconds_left: None,
+        is_source_stopped: state.as_ref().is_ok_and(|state| state.is_stopped),
         left_out: progress.left_out,
         problem: progress.problem.or(state.err().map(|refusal| refusal.message)),
     })
@@ -223,7 +228,8 @@ async fn cut_over(replica: &Replica, source: &Source, how: Cutover) -> Result<St
     }
     let mut last = if how == Cutover::Gone { progress } else { catch_up(replica, source).await? };
     let stopped = |refusal: Refusal| match how {
-        Cutover::Stop => refusal.help("the source refuses writes now: cut over again, or abort"),
+        Cutover::Stop => refusal
+            .help(format!("the source refuses writes now: cut over again, or abort; {BY_HAND}")),
         _ => refusal,
     };
     if how == Cutover::Stop {
@@ -234,6 +240,10 @@ async fn cut_over(replica: &Replica, source: &Source, how: Cutover) -> Result<St
     propose(replica, Follow { expected: last.of_epoch(), ..Follow::default() })
         .await
         .map_err(stopped)?;
+    if how == Cutover::Stop {
+        // It refuses writes either way.
+        let _ = at_source(source, source::retire).await;
+    }
     let (address, offset) = (&source.server, last.offset);
     let refuses = if how == Cutover::Stop { ", which refuses writes from now on" } else { "" };
     let left_out = last.left_out.lines("\nleft out");
@@ -243,10 +253,10 @@ async fn cut_over(replica: &Replica, source: &Source, how: Cutover) -> Result<St
     ))
 }
 
-/// Waits until all is applied that the source has now.
+/// Waits until all is applied that the source has now, or its master.
 async fn catch_up(replica: &Replica, source: &Source) -> Result<Progress, Refusal> {
     let help = "if it is gone for good, --source-gone goes on with what has arrived";
-    let state = at_source(source, State::of).await.map_err(|refusal| refusal.help(help))?;
+    let state = at_source(source, State::of_master).await.map_err(|refusal| refusal.help(help))?;
     let deadline = Instant::now() + CATCH_UP_MAX;
     loop {
         let progress = load(replica).ok_or_else(none)?.1;
@@ -265,7 +275,8 @@ async fn catch_up(replica: &Replica, source: &Source) -> Result<Progress, Refusa
 }
 
 async fn abort(replica: &Replica, source: &Source) -> Result<String, Refusal> {
-    propose(replica, Follow { requests: follow::delete_all(), ..Follow::default() }).await?;
+    let ended = propose(replica, Follow { requests: follow::delete_all(), ..Follow::default() });
+    ended.await.map_err(|refusal| refusal.help(format!("abort again; {BY_HAND}")))?;
     let of_source = match at_source(source, source::resume_writes).await {
         Ok(true) => "; the source takes writes again".into(),
         Ok(false) => String::new(),

@@ -167,6 +167,7 @@ fn a_command_that_is_not_known_stops_it_unless_that_is_allowed() {
     expect(node, "migrate cutover", 3, &["`GLUE a` is not known"]);
     // As a cut-over leaves it whose node has died.
     source.say("CONFIG SET min-replicas-to-write 1000000");
+    expect(node, "migrate status", 1, &["the source refuses writes"]);
     expect(node, "migrate abort", 0, &["takes writes again"]);
     assert_eq!(node.say("DBSIZE"), "0");
 
@@ -175,6 +176,33 @@ fn a_command_that_is_not_known_stops_it_unless_that_is_allowed() {
     source.say("GLUE a c; SET last 1");
     expect(node, "migrate cutover --source-stopped", 0, &["left out: 1", "GLUE a"]);
     assert_eq!(node.say("MGET a last"), "b 1");
+}
+
+#[test]
+fn an_abort_does_not_open_a_source_from_which_another_cluster_has_taken_over() {
+    let Some(program) = redis() else { return };
+    let (source, clusters) = (Source::start(&program, ""), [Cluster::start(1), Cluster::start(1)]);
+    for cluster in &clusters {
+        expect(&cluster.nodes[0], &format!("migrate start {}", source.url()), 0, &[]);
+        await_no_lag(&cluster.nodes[0]);
+    }
+    expect(&clusters[0].nodes[0], "migrate cutover", 0, &[]);
+    expect(&clusters[1].nodes[0], "migrate abort", 0, &[]);
+    assert!(source.say("SET a b").starts_with("NOREPLICAS"));
+}
+
+#[test]
+fn a_cut_over_from_a_replica_waits_for_what_only_its_master_has() {
+    let Some(program) = redis() else { return };
+    let (master, cluster) = (Source::start(&program, ""), Cluster::start(1));
+    let replica = Source::start(&program, &format!("--replicaof 127.0.0.1 {}", master.port));
+    let node = &cluster.nodes[0];
+    expect(node, &format!("migrate start {}", replica.url()), 0, &[]);
+    await_no_lag(node);
+    replica.say("CLIENT PAUSE 2000 WRITE");
+    master.say("SET last 1");
+    expect(node, "migrate cutover --source-stopped", 0, &[]);
+    assert_eq!(node.say("GET last"), "1");
 }
 
 #[test]
