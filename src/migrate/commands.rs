@@ -99,10 +99,16 @@ impl Commands {
             _ if self.db >= DATABASES => {
                 return Err(format!("there is no database {} here", self.db));
             }
+            b"msetex" => {
+                let sets = as_sets(&request).ok_or("MSETEX is damaged")?;
+                self.unit.requests.extend(sets.into_iter().map(|set| (self.db, set)));
+            }
             _ if commands::find(&request).is_err() => self.unit.unknown.push(shown(&request)),
             name => {
-                if matches!(name, b"xadd" | b"xtrim") {
-                    remove_limit(&mut request);
+                match name {
+                    b"xadd" | b"xtrim" => remove_limit(&mut request),
+                    b"set" => remove_comparison(&mut request),
+                    _ => {}
                 }
                 self.unit.requests.push((self.db, request));
             }
@@ -122,6 +128,29 @@ fn remove_limit(request: &mut Request) {
             _ => return,
         }
     }
+}
+
+fn is_among(word: &Bytes, options: &[&str]) -> bool {
+    options.iter().any(|option| word.eq_ignore_ascii_case(option.as_bytes()))
+}
+
+/// Later versions let SET compare the old value. A master passes on only what has succeeded.
+fn remove_comparison(set: &mut Request) {
+    let compares = |at: &usize| is_among(&set[*at], &["ifeq", "ifne", "ifdeq", "ifdne"]);
+    if let Some(at) = (3..set.len() - 1).find(compares) {
+        set.drain(at..at + 2);
+    }
+}
+
+/// `MSETEX count key value ... option ...`, whose condition has held likewise.
+fn as_sets(msetex: &[Bytes]) -> Option<Vec<Request>> {
+    let count = usize::try_from(number::parse_u64(msetex.get(1)?)?).ok()?;
+    let (pairs, options) = msetex[2..].split_at_checked(count.checked_mul(2)?)?;
+    let options = Vec::from_iter(options.iter().filter(|it| !is_among(it, &["nx", "xx"])).cloned());
+    // Each is repeated for every key: KEEPTTL, or a deadline.
+    let is_short = options.len() <= 2;
+    is_short
+        .then(|| pairs.chunks(2).map(|pair| [&request!["SET"], pair, &options].concat()).collect())
 }
 
 /// The name of a request and its first argument, which is a key more often than not.

@@ -179,6 +179,20 @@ fn a_command_that_is_not_known_stops_it_unless_that_is_allowed() {
 }
 
 #[test]
+fn conditions_of_later_versions_have_held_at_the_source() {
+    let Some(program) = valkey() else { return };
+    let (source, cluster) = (Source::start(&program, ""), Cluster::start(1));
+    expect(&cluster.nodes[0], &format!("migrate start {}", source.url()), 0, &[]);
+    await_no_lag(&cluster.nodes[0]);
+    source.say(
+        "SET a 1 EX 1000; SET a 2 IFEQ 1 KEEPTTL; SET a 3 IFEQ 1; MSETEX 3 b 1 c 2 b 3 NX EX 1000; \
+         MSETEX 2 a 4 d 4 XX; MSETEX 1 c 5 XX KEEPTTL; SET ifeq ifeq; DELIFEQ ifeq other",
+    );
+    expect(&cluster.nodes[0], "migrate cutover", 0, &[]);
+    assert_same(&source, &cluster.nodes[0]);
+}
+
+#[test]
 fn an_abort_does_not_open_a_source_from_which_another_cluster_has_taken_over() {
     let Some(program) = redis() else { return };
     let (source, clusters) = (Source::start(&program, ""), [Cluster::start(1), Cluster::start(1)]);
