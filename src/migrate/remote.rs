@@ -171,13 +171,19 @@ impl Remote {
         let replies = self.transact(vec![
             request!["EXISTS", name],
             key.deadline.map_or_else(|| request!["PERSIST", name], deadline),
-            // It fails if the deadline has passed meanwhile.
             request![if self.replaces() { "RENAME" } else { "RENAMENX" }, name, key.name],
             request!["DEL", name],
         ]);
         let replies = replies.map_err(about(key))?;
         check(&replies[..2], true).map_err(about(key))?;
-        if replies[2] == Reply::Integer(0) { self.conflict(key) } else { Ok(()) }
+        match &replies[2] {
+            Reply::Integer(0) => self.conflict(key),
+            // Unless its deadline has passed meanwhile.
+            Reply::Error(error) if !error.to_string().ends_with("no such key") => {
+                Err(io::Error::other(format!("{key}: {error}")))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// The replies to requests that are applied together.
