@@ -119,7 +119,8 @@ impl Import {
             }
             Source::Scan { source, parallel, resume } => {
                 let source = endpoint(source)?;
-                run.scan((0..*parallel).map(|_| Connection::open(&source)), resume.as_deref())?
+                let resume = resume.as_deref().map(|path| run.resume(path, &source)).transpose()?;
+                run.scan((0..*parallel).map(|_| Connection::open(&source)), resume.as_ref())?
             }
         };
         let next = run.destination.finish(self.data_dir.as_deref())?;
@@ -189,20 +190,25 @@ impl Run {
         Ok(report)
     }
 
+    fn resume<'r>(&self, path: &'r Path, source: &Endpoint) -> io::Result<Resume<'r>> {
+        let process = Connection::open(source)?.process()?;
+        Ok(Resume { path, scan: format!("{source}, {process}, {:?}", self.selection) })
+    }
+
     fn scan<S: Server + Send>(
         &self,
         sources: impl Iterator<Item = io::Result<S>>,
-        resume: Option<&Path>,
+        resume: Option<&Resume<'_>>,
     ) -> io::Result<Report> {
         let workers = sources.map(|source| Worker::new(source?, self.open()?));
         let (mut workers, counter) = (workers.collect::<io::Result<Vec<_>>>()?, counter());
-        let from = resume.map(|path| load(path).map_err(about(path.display()))).transpose()?;
+        let from = resume.map(|it| it.load().map_err(about(it.path.display()))).transpose()?;
         let report = scan::copy(&mut workers, &self.selection, from.flatten(), |place, report| {
             counter.set_position(report.keys);
-            resume.into_iter().try_for_each(|path| save(path, place).map_err(about(path.display())))
+            resume.into_iter().try_for_each(|it| it.save(place).map_err(about(it.path.display())))
         })?;
         // There is none if one round was all.
-        resume.into_iter().for_each(|path| drop(fs::remove_file(path)));
+        resume.into_iter().for_each(|it| drop(fs::remove_file(it.path)));
         Ok(report)
     }
 }
@@ -222,15 +228,27 @@ fn read_rdb(
     import.flush()
 }
 
-fn load(path: &Path) -> io::Result<Option<Place>> {
-    match fs::read(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        read => Ok(Some(serde_json::from_slice(&read?)?)),
-    }
+/// The file that tells how far a scan has come.
+struct Resume<'r> {
+    path: &'r Path,
+    /// Which scan: a cursor means nothing to another process, and skips keys in another selection.
+    scan: String,
 }
 
-fn save(path: &Path, place: &Place) -> io::Result<()> {
-    raft::replace_file(&std::path::absolute(path)?, &serde_json::to_vec(place)?)
+impl Resume<'_> {
+    fn load(&self) -> io::Result<Option<Place>> {
+        let (scan, place): (String, _) = match fs::read(self.path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            read => serde_json::from_slice(&read?)?,
+        };
+        let other = || io::Error::other(format!("it is of another scan ({scan}): remove it"));
+        (scan == self.scan).then_some(place).ok_or_else(other)
+    }
+
+    fn save(&self, place: &Place) -> io::Result<()> {
+        let content = serde_json::to_vec(&(&self.scan, place))?;
+        raft::replace_file(&std::path::absolute(self.path)?, &content)
+    }
 }
 
 /// A directory that only this user may look into, and that is removed when it is dropped.

@@ -102,6 +102,13 @@ impl Connection {
         }
     }
 
+    /// What tells the process of the server from others, before and after it.
+    pub fn process(&mut self) -> io::Result<String> {
+        let info = self.info("server")?;
+        let is_id = |line: &&str| line.starts_with("run_id:") || line.starts_with("process_id:");
+        Ok(Vec::from_iter(info.lines().filter(is_id)).join(" "))
+    }
+
     /// A section of INFO.
     pub(super) fn info(&mut self, section: &'static str) -> io::Result<String> {
         let text = server::bytes(&self.ask(request!["INFO", section])?);

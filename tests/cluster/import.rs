@@ -196,6 +196,7 @@ fn a_scan_that_goes_on_names_what_the_one_before_has_left_out() {
         place.display()
     );
     expect(node, &format!("{import} --on-conflict fail"), 1, &["is there already"]);
+    expect(node, &format!("{import} --db 1"), 1, &["of another scan"]);
     expect(node, &import, 2, &["left out: 1", "closed"]);
 }
 
