@@ -3,10 +3,10 @@
 use super::client::Download;
 use super::cluster::Remote;
 use super::failure::Failure;
-use super::import::shown;
+use super::progress;
 use crate::admin::data::LOG_INDEX;
 use clap::Args;
-use indicatif::{HumanBytes, ProgressBar};
+use indicatif::HumanBytes;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -59,7 +59,7 @@ fn save(download: Download, path: &Path) -> io::Result<u64> {
 }
 
 fn copy(download: Download, to: &mut impl Write) -> io::Result<u64> {
-    let progress = shown(ProgressBar::no_length(), "{bytes} in {elapsed}, {bytes_per_sec}");
+    let progress = progress::bytes();
     while let Some(piece) = download.next_piece()? {
         to.write_all(&piece)?;
         progress.inc(piece.len() as u64);

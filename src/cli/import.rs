@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use storage::STRING_BYTES_MAX;
 
 use super::cluster;
 use super::failure::{Failure, data_failure};
+use super::progress::{self, bar};
 use super::say;
 use crate::commands::rdb;
 use crate::config::value::{Bytes, Value};
@@ -201,7 +201,7 @@ impl Run {
         resume: Option<&Resume<'_>>,
     ) -> io::Result<Report> {
         let workers = sources.map(|source| Worker::new(source?, self.open()?));
-        let (mut workers, counter) = (workers.collect::<io::Result<Vec<_>>>()?, counter());
+        let (mut workers, counter) = (workers.collect::<io::Result<Vec<_>>>()?, progress::keys());
         let from = resume.map(|it| it.load().map_err(about(it.path.display()))).transpose()?;
         let report = scan::copy(&mut workers, &self.selection, from.flatten(), |place, report| {
             counter.set_position(report.keys);
@@ -284,19 +284,4 @@ pub fn endpoint(url: &str) -> Result<Endpoint, Failure> {
 pub(super) fn size(text: &str) -> Result<u64, String> {
     let mut size = Bytes(0);
     size.assign(text).map(|()| size.0)
-}
-
-/// On standard error, if that is a terminal; it is cleared when it is dropped.
-pub(super) fn shown(bar: ProgressBar, template: &str) -> ProgressBar {
-    let style = ProgressStyle::with_template(template).expect("a valid template");
-    bar.with_style(style).with_finish(ProgressFinish::AndClear)
-}
-
-pub(super) fn bar(doing: &'static str, bytes: u64) -> ProgressBar {
-    let template = "{msg} {wide_bar} {bytes}/{total_bytes}, {eta} left";
-    shown(ProgressBar::new(bytes), template).with_message(doing)
-}
-
-pub fn counter() -> ProgressBar {
-    shown(ProgressBar::no_length(), "{human_pos} keys, {per_sec}")
 }

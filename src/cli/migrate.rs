@@ -9,8 +9,8 @@ use ureq::http::Method;
 
 use super::cluster::Remote;
 use super::failure::Failure;
-use super::import::{counter, endpoint};
-use super::say;
+use super::import::endpoint;
+use super::{progress, say};
 use crate::admin::Done;
 use crate::migrate::{Connection, Cutover, Phase, Source, Status, verify};
 
@@ -118,7 +118,7 @@ impl Migrate {
     ) -> Result<ExitCode, Failure> {
         let target = target.map_or_else(|| self.remote.endpoint(), endpoint)?;
         let (source, target) = (Connection::open(&endpoint(source)?)?, Connection::open(&target)?);
-        let counter = counter();
+        let counter = progress::keys();
         let found = verify::compare(source, target, sample, move |keys| counter.set_position(keys));
         let verify::Comparison { keys, differences } = found?;
         let verdict = if differences.count == 0 { ", and no difference was found" } else { "" };

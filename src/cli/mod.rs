@@ -17,6 +17,7 @@ mod flags;
 mod import;
 mod migrate;
 mod playground;
+mod progress;
 mod serve;
 pub mod startup;
 mod table;

@@ -12,7 +12,7 @@ use ureq::http::Method;
 
 use super::client::Client;
 use super::cluster::Remote;
-use super::{Failure, import, say};
+use super::{Failure, progress, say};
 use crate::admin::Done;
 use crate::admin::backup::{BackupView, Interval};
 use crate::backup::{Job, Phase};
@@ -80,7 +80,7 @@ impl Schedule {
 
 fn create(client: &Client) -> Result<(), Failure> {
     let mut job: Job = client.ask(Method::POST, "/v1/backup/jobs", None)?;
-    let bar = import::bar("", 0);
+    let bar = progress::bar("", 0);
     while job.is_running() {
         let doing = if job.phase == Phase::Writing { "writes" } else { "verifies" };
         bar.set_message(format!("node {} {doing}", job.node));

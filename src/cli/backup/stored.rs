@@ -10,7 +10,8 @@ use super::{PAUSE, show};
 use crate::backup::{
     BackupId, Check, Error, Location, Meter, Plan, Repository, Restored, Target, time_text,
 };
-use crate::cli::import::{bar, size};
+use crate::cli::import::size;
+use crate::cli::progress::bar;
 use crate::cli::table::{self, Align};
 use crate::cli::{Failure, data_failure, say};
 use crate::config::files::provide_store_files;
