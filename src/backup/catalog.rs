@@ -8,7 +8,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Location, Result};
+use super::{Error, Location, Result};
 
 /// Files are stored in chunks of this size: each is written by one request, and checked before it is used.
 pub(super) const CHUNK_BYTES: u64 = 4 << 20;
@@ -123,11 +123,18 @@ impl Repository {
         Ok(self.manifest(id).await?.bytes())
     }
 
-    /// Notes whether a backup has restored.
+    /// Notes what came of [fetching](Self::fetch) a backup, unless that says nothing about it.
     ///
     /// # Errors
     /// When the location cannot be written to.
-    pub async fn mark(&self, id: BackupId, is_sound: bool) -> Result<()> {
+    pub async fn note_check(&self, id: BackupId, fetched: &Result<String>) -> Result<()> {
+        match fetched {
+            Ok(_) | Err(Error::Damaged { .. }) => self.mark(id, fetched.is_ok()).await,
+            Err(_) => Ok(()),
+        }
+    }
+
+    pub(super) async fn mark(&self, id: BackupId, is_sound: bool) -> Result<()> {
         let (mark, other) = if is_sound { (VERIFIED, DAMAGED) } else { (DAMAGED, VERIFIED) };
         self.location.put(&self.name(BACKUPS, format!("{id}.{mark}")), Vec::new()).await?;
         let mut outdated = self.list(BACKUPS).await?;

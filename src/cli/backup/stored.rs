@@ -126,10 +126,7 @@ impl Wanted {
         let (meter, bar) = (Meter::new(move || rate), bar("the backup", 0));
         let restored = async {
             let fetched = from.fetch(plan.backup, &seed.store_dir(), 0, &meter).await;
-            if marks
-                && matches!(fetched, Ok(_) | Err(Error::Damaged { .. }))
-                && let Err(error) = from.mark(plan.backup, fetched.is_ok()).await
-            {
+            if marks && let Err(error) = from.note_check(plan.backup, &fetched).await {
                 bar.suspend(|| eprintln!("warning: the outcome is not noted: {error}"));
             }
             bar.set_message("the log");

@@ -107,9 +107,7 @@ impl Work {
     async fn verify(&self, id: BackupId) -> Result<(), Error> {
         let dir = verify_dir(&self.server, &self.replica);
         let fetched = self.repository.fetch(id, &dir, self.spare_bytes(&dir), &self.meter).await;
-        if matches!(fetched, Ok(_) | Err(Error::Damaged { .. })) {
-            self.repository.mark(id, fetched.is_ok()).await?;
-        }
+        self.repository.note_check(id, &fetched).await?;
         fetched.map(drop)
     }
 
