@@ -279,6 +279,36 @@ fn steps_apply_once_and_end_before_a_command_that_fails() {
     );
 }
 
+/// Answers as Pika 3 is documented to, where a key may have a value of each type.
+struct Pika;
+
+impl Server for Pika {
+    fn ask_all(&mut self, requests: &[resp::Request]) -> io::Result<Vec<Reply>> {
+        let answer = |request: &resp::Request| match &request[0][..] {
+            b"TYPE" | b"GETRANGE" => Reply::bulk("string"),
+            b"PTYPE" => Reply::Array(vec![Reply::bulk("string"), Reply::bulk("hash")]),
+            b"PTTL" => Reply::Integer(-1),
+            _ => resp::ReplyError::Raw("Err unknown or unsupported command".into()).into(),
+        };
+        Ok(requests.iter().map(answer).collect())
+    }
+
+    fn databases(&mut self) -> io::Result<Vec<u32>> {
+        Ok(vec![0])
+    }
+}
+
+#[test]
+fn further_values_of_a_key_of_pika_are_named() {
+    let mut lines = Vec::new();
+    let read = values::Values::to_copy(Pika).unwrap().read(0, &["k".into()], &mut |record| {
+        lines.push(import::left_out(&record));
+        Ok(())
+    });
+    read.unwrap();
+    assert_eq!(lines, [Some("\"k\" in db 0: its hash, beside its string".into()), None]);
+}
+
 #[test]
 fn a_url_is_never_repeated() {
     let endpoint = Endpoint::parse("rediss://ann:a%2Fb@[::1]").unwrap();
