@@ -23,6 +23,8 @@ fn long_replies_are_never_held() {
         let pairs = names.iter().flat_map(|name| [name, "v"]);
         assert_eq!(node.ask(&["MSET"].into_iter().chain(pairs).collect::<Vec<_>>()), Reply::OK);
     }
+    // The first long read moves what is left of those writes into RocksDB's memory, which is not for its reply.
+    assert_eq!(node.ask(&["KEYS", "*none"]), Reply::Array(Vec::new()));
     let mut raw = Raw::open(&node);
     let before = reset_peak_memory(&node);
     raw.send(b"GET long\r\nMGET long none long\r\nKEYS k*\r\nPING\r\n");
