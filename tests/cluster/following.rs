@@ -193,6 +193,23 @@ fn conditions_of_later_versions_have_held_at_the_source() {
 }
 
 #[test]
+fn a_cluster_without_room_says_so_and_goes_on_when_it_has_some() {
+    let Some(program) = redis() else { return };
+    let (source, cluster) = (Source::start(&program, ""), Cluster::start(1));
+    let node = &cluster.nodes[0];
+    expect(node, &format!("migrate start {}", source.url()), 0, &[]);
+    await_no_lag(node);
+    assert_eq!(node.say("CONFIG SET storage.disk_free_min 1000000gb"), "OK");
+    until("a problem", || {
+        source.say("INCR count");
+        status(node)["problem"].as_str().is_some_and(|it| it.contains("the disk is full"))
+    });
+    assert_eq!(node.say("CONFIG SET storage.disk_free_min 1mb"), "OK");
+    await_no_lag(node);
+    assert_same(&source, node);
+}
+
+#[test]
 fn an_abort_does_not_open_a_source_from_which_another_cluster_has_taken_over() {
     let Some(program) = redis() else { return };
     let (source, clusters) = (Source::start(&program, ""), [Cluster::start(1), Cluster::start(1)]);
