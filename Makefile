@@ -43,7 +43,7 @@ COMPAT := tests/compatibility/run.py --talus $(RELEASE)/talus --tests $(REDIS_TE
 ARGS ?=
 
 .PHONY: run build dist test quick differential compat lint audit doc jepsen jepsen-full jepsen-mutants simulate bench fix
-.PHONY: upgrade setup setup-test setup-compat setup-node setup-clients setup-jepsen setup-jepsen-full setup-bench
+.PHONY: upgrade relatives setup setup-test setup-compat setup-node setup-clients setup-jepsen setup-jepsen-full setup-bench
 
 run: build
 	$(RELEASE)/talus serve $(ARGS)
@@ -96,6 +96,17 @@ ifndef PREVIOUS
 endif
 	TALUS_PREVIOUS=$(abspath $(or $(PREVIOUS),$(OLDER)/target/release/talus)) \
 	  cargo test $(CARGO_FLAGS) --test cluster rolling:: -- --ignored
+
+# The ways in from Kvrocks and from later versions of Redis, which come from conda-forge: a gigabyte.
+LATER_REDIS := $(foreach version,7.4.0 8.6.2 8.8.0,$(CACHE)/redis-server-$(version))
+KVROCKS := $(CACHE)/kvrocks-2.14.0
+relatives: setup $(LATER_REDIS) $(KVROCKS)
+	TALUS_LATER_REDIS="$(LATER_REDIS:=/bin/redis-server)" TALUS_KVROCKS=$(KVROCKS)/bin/kvrocks \
+	  cargo test $(CARGO_FLAGS) --test cluster relatives:: -- --ignored
+
+$(LATER_REDIS) $(KVROCKS):
+	micromamba create --quiet --yes --prefix $@ --override-channels --channel conda-forge \
+	  $$(echo $(@F) | sed 's/-\([0-9]\)/=\1/')
 
 # As many seeds as fit: make simulate ARGS="--minutes 240"; one again: ARGS="--first 17 --seeds 1".
 simulate: setup

@@ -70,6 +70,8 @@ mod recovery;
 mod redis_replicas;
 #[path = "cluster/redis_server.rs"]
 mod redis_server;
+#[path = "cluster/relatives.rs"]
+mod relatives;
 mod requests;
 #[path = "cluster/retries.rs"]
 mod retries;

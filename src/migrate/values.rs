@@ -1,6 +1,6 @@
 //! Reads values from a server type by type and page by page, with commands that every relative of Redis knows.
 //!
-//! So no value is ever held or asked for as a whole, and DUMP is needed for the types of modules alone. A value that
+//! So no value is ever held or asked for as a whole, and DUMP is needed for filters and sketches alone. A value that
 //! changes meanwhile may be read as it never was.
 
 use std::io;
@@ -11,7 +11,7 @@ use storage::{StreamFacts, StreamId};
 
 use super::server::{self, Server, array, bytes, field, page, strange, strings, unsigned};
 use crate::clock::wall_clock_ms;
-use crate::commands::rdb::{Key, PART_WEIGHT, Part, Record};
+use crate::commands::rdb::{Key, PART_WEIGHT, Part, Record, document_payload};
 
 /// So many keys are asked for at once, and so many elements of each.
 const KEYS_AT_ONCE: usize = 64;
@@ -308,6 +308,9 @@ impl Cursor {
             b"zset" => request!["ZSCAN", name, next, "COUNT", PAGE],
             b"hash" => request!["HSCAN", name, next, "COUNT", PAGE],
             b"stream" => request!["XRANGE", name, next, "+", "COUNT", PAGE],
+            // Kvrocks dumps no documents, and has a type for strings that are made by SETBIT.
+            b"ReJSON-RL" => request!["JSON.GET", name],
+            b"bitmap" => request!["GET", name],
             _ => request!["DUMP", name],
         }
     }
@@ -330,6 +333,8 @@ impl Cursor {
                 let next = entries.get(PAGE as usize - 1).and_then(|(last, _)| last.next());
                 (Part::Entries(entries), next.map(|id| id.to_string()))
             }
+            b"ReJSON-RL" => (sound_dump(document_payload(bytes(reply)?))?, None),
+            b"bitmap" => (Part::String(bytes(reply)?), None),
             _ => (sound_dump(bytes(reply)?)?, None),
         };
         self.next = next.map(Bytes::from);

@@ -37,7 +37,7 @@ use input::{Input, array, byte, take};
 pub use libraries::{dump_libraries, restore_libraries};
 pub(super) use output::Output;
 pub use output::Sink;
-pub use part::{ELEMENT_WEIGHT, Key, PART_WEIGHT, Part, Record};
+pub use part::{ELEMENT_WEIGHT, Key, PART_WEIGHT, Part, Record, document_payload};
 pub use reader::{is_rdb, read_file};
 pub use save::Target;
 pub(super) use save::{save, stream_payload};

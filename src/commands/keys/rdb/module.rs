@@ -34,8 +34,12 @@ pub fn describe(id: u64) -> String {
 }
 
 pub fn write(of: &ModuleType, view: &View<'_>, key: &[u8], output: &mut Output<'_>) -> Result<()> {
+    (of.dump)(view, key).map(|parts| write_parts(of, parts, output))
+}
+
+pub fn write_parts(of: &ModuleType, parts: Vec<Dumped>, output: &mut Output<'_>) {
     output.length(id(of));
-    for part in (of.dump)(view, key)? {
+    for part in parts {
         match part {
             Dumped::Unsigned(number) => {
                 output.length(UNSIGNED);
@@ -52,7 +56,6 @@ pub fn write(of: &ModuleType, view: &View<'_>, key: &[u8], output: &mut Output<'
         }
     }
     output.length(END);
-    Ok(())
 }
 
 pub(super) fn read(input: &mut Input<'_>) -> Option<Value> {

@@ -5,7 +5,9 @@ use std::fmt;
 use bytes::Bytes;
 use storage::{Millis, Steps, StreamFacts, StreamId};
 
-use super::{Field, HASH_2, LIST, Output, SET, SORTED_SET, STRING, Value, decode};
+use super::{Field, HASH_2, LIST, MODULE, Output, SET, SORTED_SET, STRING, Value, decode, module};
+use crate::commands::json;
+use crate::commands::modules::Dumped;
 
 /// A part ends when it has this [weight](Part::weight).
 pub const PART_WEIGHT: usize = 256 << 10;
@@ -177,6 +179,11 @@ impl Part {
             }
         }
     }
+}
+
+/// The payload of a JSON document.
+pub fn document_payload(text: Bytes) -> Bytes {
+    sealed(MODULE, |output| module::write_parts(&json::TYPE, vec![Dumped::Buffer(text)], output))
 }
 
 /// The payload of a value of some kind.
