@@ -47,6 +47,9 @@ pub enum JoinError {
     /// The cluster uses more than this version knows.
     #[error("{0}")]
     Outdated(String),
+    /// The node at this address is unattended, and waits for a cluster itself.
+    #[error("{0} is empty")]
+    Empty(String),
     /// Nobody could be asked, or whoever was asked cannot say yes now.
     #[error("{0}")]
     NotNow(String),
@@ -63,7 +66,7 @@ impl JoinError {
                  certificates of one CA"
             }
             Self::Outdated(_) => "install the version that the members run",
-            Self::NotNow(_) => "name a reachable member: --join HOST:PORT",
+            Self::NotNow(_) | Self::Empty(_) => "name a reachable member: --join HOST:PORT",
         }
     }
 }
@@ -95,11 +98,19 @@ pub async fn ask_members(address: &str, caller: Caller<'_>) -> Result<Members, J
         Ok(Reply::Error(error)) if is_about_password(&error) => {
             Err(JoinError::Password(address.to_owned()))
         }
+        Ok(Reply::Error(error)) if error.to_string() == emptiness(address) => {
+            Err(JoinError::Empty(address.to_owned()))
+        }
         Ok(Reply::Error(error)) => Err(format!("{address}: {error}").into()),
         Ok(_) => Err(format!("{address}: not a node of Talus").into()),
         Err(why) if tls::is_refusal(&why) => Err(JoinError::Stranger(format!("{address}: {why}"))),
         Err(error) => Err(format!("{address}: {error}").into()),
     }
+}
+
+/// The error with which an unattended node at this address answers until it has a cluster.
+pub fn emptiness(address: &str) -> String {
+    format!("LOADING {address} is empty, and waits for its cluster")
 }
 
 /// A password is told only to those who ask for one.

@@ -87,6 +87,8 @@ mod sources;
 mod stats;
 #[path = "cluster/strangers.rs"]
 mod strangers;
+#[path = "cluster/supervisor.rs"]
+mod supervisor;
 #[path = "cluster/sync.rs"]
 mod sync;
 #[path = "cluster/telemetry.rs"]
@@ -97,6 +99,8 @@ mod tls;
 mod traces;
 #[path = "cluster/tracking.rs"]
 mod tracking;
+#[path = "cluster/unattended.rs"]
+mod unattended;
 #[path = "cluster/upgrade.rs"]
 mod upgrade;
 #[path = "cluster/usage.rs"]

@@ -106,6 +106,12 @@ impl Config {
         Advertised { http: self.advertised_http(&host), resp, rpc }
     }
 
+    /// The addresses of `node.join` but this node's own.
+    pub fn others(&self) -> Vec<String> {
+        let own = self.advertised().resp;
+        self.node.join.0.iter().filter(|address| **address != own).cloned().collect()
+    }
+
     fn advertised_http(&self, host: &str) -> String {
         let reachable_by = |ip: IpAddr| {
             let local = host.parse().is_ok_and(|host: IpAddr| host.is_loopback());

@@ -18,6 +18,7 @@ const CHECKS: &[fn(&Config) -> Option<Problem>] = &[
     advertise,
     join,
     replica,
+    unattended,
     elections,
     batches,
     memory,
@@ -98,6 +99,11 @@ fn join(config: &Config) -> Option<Problem> {
 fn replica(config: &Config) -> Option<Problem> {
     let alone = config.node.replica && config.node.join.0.is_empty();
     problem(alone, "a replica needs a cluster to join", "set node.join (--join HOST:PORT)")
+}
+
+fn unattended(config: &Config) -> Option<Problem> {
+    let alone = config.node.unattended && config.node.join.0.is_empty();
+    problem(alone, "node.unattended needs node.join", "name all nodes there, also this one")
 }
 
 fn elections(config: &Config) -> Option<Problem> {

@@ -1,10 +1,11 @@
-//! The configuration of a running node: read by everyone, changed by `CONFIG SET`.
+//! The configuration of a running node: read by everyone, changed by `CONFIG SET` and by SIGHUP.
 //!
 //! Readers never wait. A change is taken over as a whole or not at all.
 
 use super::check::check;
-use super::load::{Loaded, Origin, index_of};
+use super::load::{Loaded, Origin, Sources, index_of};
 use super::memory::Memory;
+use super::problem::Problem;
 use super::redis;
 use super::rewrite::{self, RewriteError};
 use super::settings::{Config, SETTINGS, Setting};
@@ -28,7 +29,11 @@ struct Shared {
 struct SourcesKept {
     origins: Vec<Origin>,
     file: Option<PathBuf>,
+    options: Vec<(String, String, String)>,
 }
+
+/// Where `server.clients_max` comes from once it has been lowered.
+const FILES_LIMIT: Origin = Origin::Machine("limit of open files");
 
 /// Why `CONFIG SET` refused; Display is the text for the client.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -82,7 +87,8 @@ pub fn matching(
 impl Live {
     /// Takes over what was loaded.
     pub fn new(loaded: Loaded) -> Live {
-        let sources = SourcesKept { origins: loaded.origins, file: loaded.file };
+        let sources =
+            SourcesKept { origins: loaded.origins, file: loaded.file, options: loaded.options };
         Live(Arc::new(Shared {
             current: ArcSwap::from_pointee(loaded.config),
             sources: Mutex::new(sources),
@@ -106,7 +112,7 @@ impl Live {
         self.0.memory.as_ref()
     }
 
-    /// Is marked as changed by every `CONFIG SET` that changed something.
+    /// Is marked as changed by every `CONFIG SET` that changed something, and by every reload.
     pub fn changes(&self) -> watch::Receiver<()> {
         self.0.changed.subscribe()
     }
@@ -135,10 +141,7 @@ impl Live {
             let name = pairs.first().map_or("", |(name, _)| name);
             return Err(refused(name, problem.message.clone()));
         }
-        let files = |config: &Config| config.own_files() + u64::from(config.server.clients_max);
-        if files(&config) > files(&self.now()) {
-            provide_files(&config)?;
-        }
+        self.provide_more_files(&config)?;
         for setting in targets.iter().filter_map(Target::setting).filter(|setting| setting.is_live)
         {
             sources.origins[index_of(setting)] = Origin::Client;
@@ -148,13 +151,55 @@ impl Live {
         Ok(())
     }
 
+    /// Reads the file again, and takes over what is live, if `accept` has nothing against the result. What `CONFIG SET`
+    /// has changed stays: the signal for this is also sent whenever a log is rotated. Returns a line for each setting
+    /// that differed.
+    pub fn reload(
+        &self,
+        accept: impl FnOnce(&Config) -> Result<(), String>,
+    ) -> Result<Vec<String>, String> {
+        let mut sources = self.0.sources.lock();
+        let read = Sources::of_process(sources.file.clone(), sources.options.clone());
+        let read = Sources { memory: self.0.memory.clone(), ..read }.load().map_err(in_one_line)?;
+        let (mut config, mut origins) = (Config::clone(&self.now()), sources.origins.clone());
+        let mut differences = Vec::new();
+        for (at, row) in SETTINGS.iter().enumerate() {
+            let text = row.value(&read.config).text();
+            let outcome = match &origins[at] {
+                _ if text == row.value(&config).text() => continue,
+                origin @ &(Origin::Client | FILES_LIMIT) => format!("stays as it is by {origin}"),
+                _ if !row.is_live => "changes with the next start".into(),
+                _ => {
+                    row.assign(&mut config, &text)?;
+                    origins[at] = read.origins[at].clone();
+                    format!("is now '{}'", row.shown(&config))
+                }
+            };
+            differences.push(format!("{} {outcome}", row.path()));
+        }
+        match check(&config) {
+            problems if problems.is_empty() => accept(&config)?,
+            problems => return Err(in_one_line(problems)),
+        }
+        self.provide_more_files(&config).map_err(|_| "server.clients_max needs too many files")?;
+        sources.origins = origins;
+        self.0.current.store(Arc::new(config));
+        self.0.changed.send_replace(());
+        Ok(differences)
+    }
+
+    fn provide_more_files(&self, config: &Config) -> Result<(), SetError> {
+        let files = |config: &Config| config.own_files() + u64::from(config.server.clients_max);
+        if files(config) > files(&self.now()) { provide_files(config) } else { Ok(()) }
+    }
+
     /// Admits fewer clients, because more do not fit in what the operating system allows.
     pub fn lower_clients(&self, clients: u32) {
         let mut sources = self.0.sources.lock();
         let mut config = Config::clone(&self.0.current.load());
         config.server.clients_max = clients;
         if let Some(row) = redis::setting("maxclients") {
-            sources.origins[index_of(row)] = Origin::Machine("limit of open files");
+            sources.origins[index_of(row)] = FILES_LIMIT;
         }
         self.0.current.store(Arc::new(config));
     }
@@ -264,6 +309,10 @@ fn provide_files(config: &Config) -> Result<(), SetError> {
     let why =
         "The operating system is not able to handle the specified number of clients, try with";
     Err(refused("maxclients", format!("{why} {fit}")))
+}
+
+fn in_one_line(problems: Vec<Problem>) -> String {
+    Vec::from_iter(problems.iter().map(Problem::to_string)).join("; ")
 }
 
 fn refused(name: &str, why: String) -> SetError {

@@ -62,6 +62,8 @@ pub struct Loaded {
     pub origins: Vec<Origin>,
     /// The file that was read.
     pub file: Option<PathBuf>,
+    /// The options that were given, as in [`Sources`].
+    pub options: Vec<(String, String, String)>,
     /// What was said without effect.
     pub warnings: Vec<String>,
     /// The memory that there is, if that is known.
@@ -74,6 +76,7 @@ impl Default for Loaded {
             config: Config::default(),
             origins: vec![Origin::Default; SETTINGS.len()],
             file: None,
+            options: Vec::new(),
             warnings: Vec::new(),
             memory: None,
         }
@@ -98,6 +101,7 @@ impl Sources {
         for (name, value) in &self.environment {
             merge.variable(name, value);
         }
+        merge.loaded.options.clone_from(&self.options);
         for (name, value, option) in self.options {
             merge.option(&name, value, option);
         }

@@ -266,6 +266,10 @@ settings! {
         /// Members (HOST:PORT of any of them) of the cluster to join. Empty: an empty directory
         /// founds a cluster of its own. A member looks there for others that have moved.
         join: Words = "" .flag("join", "HOST:PORT...");
+        /// For nodes that are all started alike: `node.join` names all, as each advertises itself. The
+        /// first founds the cluster when all others say that they are empty, too. An empty node takes
+        /// the place of the member at its address; one that was removed joins anew at its next start.
+        unattended: bool = "false" .flag("unattended", "BOOL");
         /// Password for the nodes that this one joins or follows, if they ask for one. Empty:
         /// `server.password`, which is right where all nodes have the same.
         peer_password: String = "" .redis("masterauth").secret().live();

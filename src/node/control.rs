@@ -18,8 +18,14 @@ fn say(reason: &str) {
     );
 }
 
-/// The signals that ask a node to stop in good order. Until they are listened to, they end it.
+/// The signals that a node heeds. Until they are listened to, they end it.
 pub(super) struct Signals {
+    pub stop: Stop,
+    hangup: Signal,
+}
+
+/// Those that ask it to stop in good order.
+pub(super) struct Stop {
     terminate: Signal,
     interrupt: Signal,
 }
@@ -27,7 +33,18 @@ pub(super) struct Signals {
 impl Signals {
     pub fn listen() -> io::Result<Self> {
         let terminate = signal(SignalKind::terminate())?;
-        Ok(Self { terminate, interrupt: signal(SignalKind::interrupt())? })
+        let stop = Stop { terminate, interrupt: signal(SignalKind::interrupt())? };
+        Ok(Self { stop, hangup: signal(SignalKind::hangup())? })
+    }
+}
+
+impl Stop {
+    /// Waits for one, and returns its name.
+    pub async fn asked(&mut self) -> &'static str {
+        tokio::select! {
+            _ = self.terminate.recv() => "SIGTERM",
+            _ = self.interrupt.recv() => "SIGINT",
+        }
     }
 }
 
@@ -36,14 +53,16 @@ pub(super) async fn run(
     server: &Arc<Server>,
     parts: &Parts,
     mut requests: mpsc::Receiver<Request>,
-    signals: Signals,
+    Signals { mut stop, mut hangup }: Signals,
 ) {
-    let Signals { mut terminate, mut interrupt } = signals;
     loop {
         let request = tokio::select! {
             request = requests.recv() => request,
-            _ = terminate.recv() => return say("SIGTERM"),
-            _ = interrupt.recv() => return say("SIGINT"),
+            name = stop.asked() => return say(name),
+            _ = hangup.recv() => {
+                super::supervisor::reload(server).await;
+                continue;
+            }
         };
         match request {
             None | Some(Request::Shutdown) => return say("SHUTDOWN"),

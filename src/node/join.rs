@@ -15,7 +15,8 @@ use proto::node::v1::{JoinRequest, NodeInfo};
 use raft::{ClusterId, Node, NodeId, Peers, Purpose};
 use tonic::{Code, Status};
 
-use crate::admin::Action;
+use super::service::{action, ask_leader, call, silent_leader};
+use crate::admin::{Action, Done};
 use crate::commands::feature_level;
 use crate::identity::Identity;
 use crate::keyspace::level;
@@ -63,6 +64,7 @@ impl<'a> Joiner<'a> {
             for address in addresses {
                 match self.join_behind(address).await {
                     Err(JoinError::NotNow(reason)) => reasons.push(reason),
+                    Err(empty @ JoinError::Empty(_)) => reasons.push(empty.to_string()),
                     outcome => return outcome,
                 }
             }
@@ -86,7 +88,14 @@ impl<'a> Joiner<'a> {
         if self.given.is_none() {
             self.given = Some(self.ask(leader).await?);
         }
-        let (cluster, id) = self.ask(leader).await?;
+        let earlier = members.members.iter().find(|member| member.rpc == self.node.rpc);
+        let earlier = earlier.filter(|_| self.caller.live.now().node.unattended);
+        let (cluster, id) = match (self.ask(leader).await, earlier) {
+            (Err(JoinError::Refused(_)), Some(earlier)) => {
+                return Err(self.remove(earlier.id, leader).await.into());
+            }
+            (answer, _) => answer?,
+        };
         let mut identity = Identity::new(cluster, id, members.cluster_name);
         identity.joining = self.wants_vote;
         identity.replica = self.node.replica;
@@ -117,6 +126,21 @@ impl<'a> Joiner<'a> {
             reply.cluster.as_ref().try_into().map_err(|_| at_leader("no cluster id"))?;
         self.wants_vote &= !reply.reserved;
         Ok((ClusterId(cluster), reply.id))
+    }
+
+    /// Has the voter removed that was at this address, as an operator would: not if that costs the quorum. Returns what
+    /// has come of it.
+    async fn remove(&self, id: NodeId, leader: &Member) -> String {
+        let leader = Node { resp: leader.rpc.clone(), rpc: leader.rpc.clone(), ..Node::default() };
+        let (request, silent) =
+            (action(&Action::Remove { id, force: false }), silent_leader(&leader));
+        match call::<Done>(self.peers, &leader, request, ANSWER_MAX, silent).await {
+            Ok(done) => {
+                tracing::warn!("this address has lost its data: {}", done.message);
+                done.message
+            }
+            Err(refusal) => format!("node {id} still has this address: {}", refusal.message),
+        }
     }
 
     fn request(&self) -> JoinRequest {
@@ -192,9 +216,7 @@ pub(super) async fn become_voter(server: Arc<Server>) {
         // Whatever the refusal, it asks again. Success is noted at once, or it would undo a demotion that follows.
         if !replica.is_joining()
             || status.voters.contains(&me)
-            || super::service::ask_leader(&replica, &Action::Promote { id: me, force: false })
-                .await
-                .is_ok()
+            || ask_leader(&replica, &Action::Promote { id: me, force: false }).await.is_ok()
         {
             replica.joined();
         }

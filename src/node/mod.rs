@@ -30,6 +30,8 @@ mod row_price;
 mod service;
 mod stats;
 mod status;
+mod supervisor;
+mod unattended;
 mod verify;
 
 use std::net::SocketAddr;
@@ -120,7 +122,15 @@ async fn serve(live: Live, original_is_gone: bool) -> Result<(), Failure> {
     let (control, requests) = Control::channel();
     let parts =
         Parts::start(live.clone(), Arc::clone(&tls), Arc::clone(&telemetry), data, sockets.rpc)?;
-    let replica = parts.open_life(original_is_gone).await?;
+    // Before anything is waited for: the first process of a container is not ended by signals that it does not heed.
+    let mut signals = control::Signals::listen()
+        .map_err(|error| Failure::new(format!("cannot listen to signals: {error}")))?;
+    let advertised = if config.advertises_tls() { &sockets.tls } else { &sockets.resp };
+    let life = tokio::select! {
+        life = parts.life(original_is_gone, advertised) => life?,
+        _ = signals.stop.asked() => return Ok(()),
+    };
+    let replica = parts.open_life(life, original_is_gone).await?;
     let (threads, observers) = (parts.threads.clone(), Arc::clone(&parts.observers));
     let server =
         Server::new(live.clone(), tls, telemetry, replica, observers, threads, control.clone());
@@ -152,17 +162,16 @@ async fn serve(live: Live, original_is_gone: bool) -> Result<(), Failure> {
     tokio::spawn(status::observe(Arc::clone(&server)));
     tokio::spawn(status::warn(Arc::clone(&server)));
     tokio::spawn(telemetry::rates::follow(Arc::clone(&server.telemetry)));
-    // Before the first client can see that the node is there.
-    let signals = control::Signals::listen()
-        .map_err(|error| Failure::new(format!("cannot listen to signals: {error}")))?;
     tokio::spawn(serve_clients(Arc::clone(&server), first_users, sockets.resp, sockets.tls));
     let (stop, stopped) = watch::channel(false);
     let http = tokio::spawn(serve_http(Arc::clone(&server), sockets.http, stopped));
     status::announce(&server, begun.elapsed(), &sockets.addresses).await;
+    tokio::spawn(supervisor::report(Arc::clone(&server)));
     tokio::spawn(join::become_voter(Arc::clone(&server)));
     tokio::spawn(removal::watch(Arc::clone(&server)));
     tokio::spawn(objection::watch(Arc::clone(&server)));
     control::run(&server, &parts, requests, signals).await;
+    supervisor::report_stop();
     stop.send_replace(true);
     status::stop(&server, &parts).await;
     parts.end().await;

@@ -104,7 +104,7 @@ pub(super) async fn send<T: DeserializeOwned>(
     let (limit, cluster) = (order.limit(), replica.identity.cluster().to_string());
     let body = json!(Addressed { cluster, node: id, order }).to_string().into();
     let request = AdminRequest { verb: VERB.into(), body };
-    service::call(replica, node, request, limit, MembershipError::Silent(id).into()).await
+    service::call(&replica.peers, node, request, limit, MembershipError::Silent(id).into()).await
 }
 
 /// Has whoever leads carry an order out.

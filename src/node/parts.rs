@@ -19,8 +19,8 @@ use tokio::net::TcpListener;
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::watch;
 
-use super::data_failure;
 use super::join::{self, Joiner};
+use super::{data_failure, supervisor, unattended};
 use crate::cli::Failure;
 use crate::clock::{LogClock, wall_clock_ms};
 use crate::config::{Config, Live};
@@ -105,13 +105,21 @@ impl Parts {
         })
     }
 
-    /// Opens the node's life, in a copy only if the original is gone; a node that has none founds a
-    /// cluster or joins one.
-    pub async fn open_life(&self, original_is_gone: bool) -> Result<Replica, Failure> {
-        let life = match self.data.life().map_err(data_failure)? {
-            Some(life) => self.go_on(life, original_is_gone).await?,
-            None => self.first_life().await?,
-        };
+    /// The node's life, in a copy only if the original is gone; a node that has none founds a cluster or joins one.
+    /// `listeners` are where other nodes ask who is there. It may be given up at any point.
+    pub async fn life(
+        &self,
+        original_is_gone: bool,
+        listeners: &[TcpListener],
+    ) -> Result<Life, Failure> {
+        match self.data.life().map_err(data_failure)? {
+            Some(life) => self.go_on(life, original_is_gone).await,
+            None => self.first_life(listeners).await,
+        }
+    }
+
+    /// Opens what [`Self::life`] has found.
+    pub async fn open_life(&self, life: Life, original_is_gone: bool) -> Result<Replica, Failure> {
         self.data.remove_seed().map_err(data_failure)?;
         let replica = self.open(life).await.map_err(Failure::new)?;
         self.heed_marks(&replica).await;
@@ -130,10 +138,7 @@ impl Parts {
         if life.number() > 1 || life.peers_file().exists() {
             return Ok(life);
         }
-        let (own, resp) = (life.identity.cluster(), self.own_node(false).resp);
-        let mut others = self.live.config().node.join.0.clone();
-        // Where nobody answers yet.
-        others.retain(|address| *address != resp);
+        let (own, others) = (life.identity.cluster(), self.live.config().others());
         let Some((address, other)) = join::other_cluster(&others, own, self.caller()).await else {
             return Ok(life);
         };
@@ -142,22 +147,38 @@ impl Parts {
         Err(Failure::new(why).help("join with an empty --data-dir, or go on without --join"))
     }
 
-    async fn first_life(&self) -> Result<Life, Failure> {
+    async fn first_life(&self, listeners: &[TcpListener]) -> Result<Life, Failure> {
         if let Some(seed) = self.data.seed().map_err(data_failure)? {
             return self.life_of_seed(seed).await;
         }
         let config = self.live.config();
         let identity = match config.node.join.0.as_slice() {
-            [] => Identity::new(ClusterId(rand::random()), 1, config.node.cluster_name.clone()),
-            addresses => self.join_any(addresses, config.node.replica).await?,
+            [] => founder(&config),
+            _ if config.node.unattended => self.await_cluster(&config, listeners).await?,
+            addresses => self.join_any(addresses, JOIN_MAX).await?,
         };
         self.data.prepare().map_err(data_failure)?;
         self.data.begin(identity).map_err(data_failure)
     }
 
-    async fn join_any(&self, addresses: &[String], replica: bool) -> Result<Identity, Failure> {
-        let joiner = Joiner::new(&self.peers, self.own_node(replica), self.caller());
-        let joined = joiner.join(addresses, JOIN_MAX).await;
+    /// Joins the others, or founds a cluster by the rule of [`unattended`].
+    async fn await_cluster(
+        &self,
+        config: &Config,
+        listeners: &[TcpListener],
+    ) -> Result<Identity, Failure> {
+        supervisor::report_empty();
+        let (others, is_first) = (config.others(), unattended::is_first(config));
+        tokio::select! {
+            joined = self.join_any(&others, unattended::WAIT_MAX) => joined,
+            () = unattended::await_all_empty(&others, self.caller()), if is_first => Ok(founder(config)),
+            never = unattended::say_empty(config, &self.tls, listeners) => match never {},
+        }
+    }
+
+    async fn join_any(&self, addresses: &[String], limit: Duration) -> Result<Identity, Failure> {
+        let node = self.own_node(self.live.now().node.replica);
+        let joined = Joiner::new(&self.peers, node, self.caller()).join(addresses, limit).await;
         joined.map_err(|error| Failure::new(format!("cannot join: {error}")).help(error.help()))
     }
 
@@ -392,6 +413,11 @@ const JOIN_MAX: Duration = Duration::from_secs(15);
 const FOLLOW_MAX: Duration = Duration::from_secs(3);
 /// How long consensus may take to come to rest.
 const CLOSE_MAX: Duration = Duration::from_secs(10);
+
+/// The first node of a new cluster.
+fn founder(config: &Config) -> Identity {
+    Identity::new(ClusterId(rand::random()), 1, config.node.cluster_name.clone())
+}
 
 /// Drops something when the log is applied up to where this node became a member, or consensus has ended.
 async fn hold_until_joined(_held: impl Send, mut status: watch::Receiver<Status>) {

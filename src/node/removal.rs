@@ -29,6 +29,11 @@ pub(super) async fn watch(server: Arc<Server>) {
             let (why, help) = (Barred::Removed.why("this node"), Barred::Removed.help());
             tracing::error!(node, cluster, "{why} and serves nobody; {help}");
         }
+        // Who is removed while it runs is meant to go; who is started afterwards, to come back.
+        let started_removed = replica.is_removed() && replica.consensus.leader_silence().is_none();
+        if started_removed && server.config.now().node.unattended {
+            super::unattended::rejoin(&server, &replica).await;
+        }
     }
 }
 

@@ -10,7 +10,7 @@ use proto::node::v1::{
     AdminReply, AdminRequest, ForwardRequest, JoinReply, JoinRequest, NodeInfo, Nothing,
     PublishRequest, Route, StatusReply, StatusRequest, SubscriptionsReply, SubscriptionsRequest,
 };
-use raft::{MembershipError, Mutant, Node, NodeId};
+use raft::{MembershipError, Mutant, Node, NodeId, Peers};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::task::coop;
@@ -229,9 +229,14 @@ pub(super) async fn leader(replica: &Replica) -> Result<(NodeId, Node), Refusal>
 }
 
 /// Has the leader do it, wherever that is.
-pub(super) async fn ask_leader(replica: &Replica, action: &Action) -> Result<Done, Refusal> {
+pub(super) async fn ask_leader(replica: &Replica, asked: &Action) -> Result<Done, Refusal> {
+    call_leader(replica, action(asked), CHANGE_MAX).await
+}
+
+/// How an action travels.
+pub(super) fn action(action: &Action) -> AdminRequest {
     let body = serde_json::to_vec(action).unwrap_or_default().into();
-    call_leader(replica, AdminRequest { verb: "action".into(), body }, CHANGE_MAX).await
+    AdminRequest { verb: "action".into(), body }
 }
 
 /// Has the leader compare the replicas.
@@ -246,7 +251,7 @@ async fn call_leader<T: DeserializeOwned>(
     limit: Duration,
 ) -> Result<T, Refusal> {
     let (_, leader) = leader(replica).await?;
-    call(replica, &leader, request, limit, silent_leader(&leader)).await
+    call(&replica.peers, &leader, request, limit, silent_leader(&leader)).await
 }
 
 pub(super) fn silent_leader(leader: &Node) -> Refusal {
@@ -262,7 +267,7 @@ pub(super) fn is_older(refusal: &Refusal) -> bool {
 
 /// What a member says to an administrative request; `silent` if it cannot be asked.
 pub(super) async fn call<T: DeserializeOwned>(
-    replica: &Replica,
+    peers: &Peers,
     node: &Node,
     request: AdminRequest,
     limit: Duration,
@@ -273,7 +278,7 @@ pub(super) async fn call<T: DeserializeOwned>(
         tracing::debug!(why, "a member was not reached");
         silent.clone()
     };
-    let channel = replica.peers.channel(node).map_err(|e| unreachable(e.to_string()))?;
+    let channel = peers.channel(node).map_err(|e| unreachable(e.to_string()))?;
     let mut client = ClusterClient::new(channel);
     let reply = match tokio::time::timeout(limit, client.admin(request)).await {
         Ok(Ok(reply)) => reply.into_inner(),

@@ -22,7 +22,7 @@ pub enum Request {
     Transfer(NodeId, Answer),
     /// Take no more part in consensus, if the node's marks say so.
     HeedMarks(Answer),
-    /// Drop data that has diverged, and join as a new member behind this address; to vote, or not.
+    /// Drop data that has diverged, or is of a removed member, and join as a new member behind this address; to vote, or not.
     Rejoin(String, bool, Answer),
     /// Give this cluster up, and go on as the only member of another one, with the data.
     Recover(ClusterId, Answer),

@@ -73,7 +73,7 @@ use crate::tls::Tls;
 pub use access::watch_users;
 pub use admin::{
     Allocator, Blocked, FirstUsers, MemoryMarks, RunningScripts, Saves, SlowLog, announce_changes,
-    save_at_points,
+    reload_settings, save_at_points,
 };
 pub use barred::Barred;
 pub use big_keys::watch_big_keys;

@@ -328,6 +328,11 @@ pub struct Cluster {
 }
 
 impl Cluster {
+    /// No node yet.
+    pub fn empty() -> Self {
+        Self { nodes: Vec::new(), dir: tempfile::tempdir().unwrap() }
+    }
+
     /// So many voters.
     pub fn start(voters: usize) -> Self {
         Self::start_with(voters, &[])
@@ -346,7 +351,7 @@ impl Cluster {
 
     /// So many voters of another version.
     pub fn start_as(program: &Path, voters: usize) -> Self {
-        let mut cluster = Self { nodes: Vec::new(), dir: tempfile::tempdir().unwrap() };
+        let mut cluster = Self::empty();
         for number in 0..voters {
             let founder = cluster.nodes.first().map(Node::address);
             let args: Vec<&str> = founder.iter().flat_map(|it| ["--join", it]).collect();

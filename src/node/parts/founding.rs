@@ -5,24 +5,24 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use raft::{ClusterId, Node, NodeId};
+use raft::{Node, NodeId};
 use storage::Store;
 
-use super::{Parts, store_options};
+use super::{Parts, founder, store_options};
 use crate::cli::{Failure, data_failure};
-use crate::identity::{Identity, Life};
+use crate::identity::Life;
 use crate::keyspace::{self, level};
+use crate::node::unattended;
 
 impl Parts {
     /// The first life of a node in whose data directory there is a seed.
     pub(super) async fn life_of_seed(&self, seed: PathBuf) -> Result<Life, Failure> {
         let (config, path) = (self.live.config(), self.data.path().display());
-        if !config.node.join.0.is_empty() {
+        if !config.node.join.0.is_empty() && !unattended::is_first(&config) {
             let why = format!("{path}: has the data for a new cluster, which joins no other");
             return Err(Failure::new(why).help("start it without --join; the others join it"));
         }
-        let mut identity =
-            Identity::new(ClusterId(rand::random()), 1, config.node.cluster_name.clone());
+        let mut identity = founder(&config);
         let dir = self.data.prepare().map_err(data_failure)?;
         let (node, shared) = (self.own_node(false), self.shared.clone());
         let options = storage::Options { background: false, ..store_options(&config) };

@@ -24,15 +24,16 @@ impl Parts {
     }
 
     /// Begins a life without data in the cluster behind `address`, which has removed this node. The data that
-    /// has diverged is dropped once the cluster has taken the new member.
+    /// it had is dropped once the cluster has taken the new member.
     pub async fn rejoin(
         &self,
         server: &Arc<Server>,
         address: String,
         votes: bool,
     ) -> Result<(), ReplyError> {
-        let old = server.replica.load().marked();
-        if old.marks.diverged.is_none() {
+        let replica = server.replica.load_full();
+        let old = replica.marked();
+        if old.marks.diverged.is_none() && !replica.is_removed() {
             return Err(refused("its data has not been found to differ"));
         }
         let joiner = Joiner::new(&self.peers, self.own_node(old.replica), self.caller());
@@ -40,6 +41,9 @@ impl Parts {
         let mut identity = joined.map_err(|why| refused(&format!("it cannot join: {why}")))?;
         (identity.joining, identity.marks.given_up) = (votes, old.marks.given_up);
         tracing::warn!(was = old.node, node = identity.node, "this node begins anew, without data");
+        if old.marks.diverged.is_none() {
+            self.close(&replica).await;
+        }
         let begun = self.data.prepare().and_then(|_| self.data.begin(identity));
         self.replace(server, begun.map_err(|e| e.to_string())).await;
         server.reset_logins();

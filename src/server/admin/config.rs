@@ -92,12 +92,28 @@ async fn set_here(server: &Server, pairs: &[(Bytes, Bytes)]) -> Result<(), Reply
     if is_about_tls {
         server.tls.reload();
     }
+    follow(server).await;
+    Ok(())
+}
+
+/// Reads the settings again; see [`crate::config::Live::reload`].
+///
+/// # Errors
+/// Why nothing has changed.
+pub async fn reload_settings(server: &Server) -> Result<Vec<String>, String> {
+    let differences = server.config.reload(Tls::check)?;
+    server.tls.reload();
+    follow(server).await;
+    Ok(differences)
+}
+
+/// Tells those of a change who keep a setting of their own.
+async fn follow(server: &Server) {
     server.replica.load().consensus.keep_log_bytes(server.config.now().raft.log_keep_bytes.0);
     restrictions::update(server);
     server.slowlog.follow(&server.config);
     server.telemetry.spikes.set_threshold(server.config.now().log.spike_threshold_ms.0);
     server.observers.tracking.evict().await;
-    Ok(())
 }
 
 /// Refuses a password for this node that would have no effect.

@@ -45,6 +45,7 @@ use crate::session::{Door, Gatekeeper};
 
 pub use acl_file::FirstUsers;
 pub use blocked::{Blocked, Unblock, Waiting, unblocked};
+pub use config::reload_settings;
 pub use memory::{Allocator, MemoryMarks};
 pub use persistence::{Saves, save_at_points};
 pub use scripts::RunningScripts;
