@@ -1,6 +1,7 @@
 //! Asking a running node over HTTP.
 
 use super::failure::Failure;
+use crate::admin::routes::Readiness;
 use crate::admin::{Code, Refusal};
 use rustls::pki_types::CertificateDer;
 use serde::de::DeserializeOwned;
@@ -56,6 +57,14 @@ impl Client {
         self.ask_first(|url| {
             let (status, text) = self.send(&method, &format!("{url}{path}"), &body)?;
             Ok(read(url, status, &text))
+        })
+    }
+
+    /// Whether the node can serve; that it cannot is an answer, too.
+    pub fn readiness(&self) -> Result<Readiness, Failure> {
+        self.ask_first(|url| {
+            let (status, text) = self.send(&Method::GET, &format!("{url}/health/ready"), "")?;
+            Ok(serde_json::from_str(&text).map_err(|_| not_talus(url, status)))
         })
     }
 

@@ -85,6 +85,8 @@ enum Verb {
     },
     /// Say in one line how the cluster is; exits as `status` does
     Health,
+    /// Say whether the node that is asked can serve clients; exits with 1 if not, with 3 if it does not answer
+    Ready,
     #[command(flatten)]
     Change(Change),
     /// Take a snapshot on the node that is asked
@@ -110,6 +112,7 @@ impl Cluster {
             Verb::Status { watch: Some(seconds) } => self.watch(&client, *seconds),
             Verb::Status { watch: None } => self.status(&client, table::status),
             Verb::Health => self.status(&client, |view| view.sentence() + "\n"),
+            Verb::Ready => self.ready(&client),
             Verb::Digest => self.digest(&client),
             Verb::Verify => self.verify(&client),
             Verb::Recover { is_confirmed } => {
@@ -141,6 +144,12 @@ impl Cluster {
             std::thread::sleep(Duration::from_secs(seconds.max(1)));
         }
         Ok(ExitCode::SUCCESS)
+    }
+
+    fn ready(&self, client: &Client) -> Result<ExitCode, Failure> {
+        let readiness = client.readiness()?;
+        self.print(&readiness, |it| format!("{}\n", it.reason.as_deref().unwrap_or("ready")));
+        Ok(if readiness.ready { ExitCode::SUCCESS } else { 1.into() })
     }
 
     fn digest(&self, client: &Client) -> Result<ExitCode, Failure> {

@@ -17,6 +17,7 @@ mod flags;
 mod import;
 mod migrate;
 mod playground;
+mod pod;
 mod progress;
 mod serve;
 pub mod startup;
@@ -27,10 +28,11 @@ mod tls;
 mod top;
 mod verify;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
 pub use failure::{Failure, data_failure};
 use std::fmt::Display;
 use std::io::{self, Write};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 /// Runs a node with a configuration until it is told to stop; in a copy of its data directory only if
@@ -73,6 +75,19 @@ enum Verb {
     /// Make certificates
     #[command(subcommand)]
     Tls(tls::Tls),
+    /// Print what a shell needs to complete these commands
+    Completions {
+        /// The shell
+        shell: clap_complete::Shell,
+    },
+    /// Write a manual page for each of these commands
+    Man {
+        /// The directory, which must exist
+        dir: PathBuf,
+    },
+    /// Leave the cluster if this pod of Kubernetes is stopped because its StatefulSet shrinks
+    #[command(hide = true)]
+    PreStop(pod::PreStop),
     /// Print the version
     Version {
         /// As JSON
@@ -108,6 +123,16 @@ impl Verb {
             Verb::Export(export) => export.run().map(|()| ExitCode::SUCCESS),
             Verb::Config(configuration) => configuration.run().map(|()| ExitCode::SUCCESS),
             Verb::Tls(tls) => tls.run().map(|()| ExitCode::SUCCESS),
+            Verb::Completions { shell } => {
+                let mut script = Vec::new();
+                clap_complete::generate(shell, &mut Cli::command(), "talus", &mut script);
+                say(String::from_utf8_lossy(&script));
+                Ok(ExitCode::SUCCESS)
+            }
+            Verb::Man { dir } => clap_mangen::generate_to(Cli::command(), &dir)
+                .map(|()| ExitCode::SUCCESS)
+                .map_err(|error| Failure::new(format!("{}: {error}", dir.display()))),
+            Verb::PreStop(pod) => pod.run().map(|()| ExitCode::SUCCESS),
             Verb::Version { json } => {
                 say(version(json) + "\n");
                 Ok(ExitCode::SUCCESS)
