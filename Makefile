@@ -16,7 +16,7 @@ export TALUS_RCLONE ?= $(RCLONE)
 
 BUILD_PACKAGES := gcc g++ make libclang-dev
 TEST_PACKAGES  := redis-server redis-tools curl iproute2 python3-pip python3-venv e2fsprogs mount strace tcl
-TEST_PACKAGES  += prometheus prometheus-redis-exporter
+TEST_PACKAGES  += prometheus prometheus-redis-exporter gettext-base
 # The smoke suite needs the first two, all faults of the full one the rest.
 JEPSEN_PACKAGES := iproute2 nftables
 JEPSEN_FULL_PACKAGES := $(JEPSEN_PACKAGES) iptables strace e2fsprogs mount etcd-server redis-server
@@ -65,6 +65,7 @@ test: setup-test setup-jepsen setup-compat lint doc
 	TALUS=$(RELEASE)/talus cargo nextest run $(CARGO_FLAGS) --no-fail-fast
 	cargo test $(CARGO_FLAGS) --doc --quiet
 	if [ -d $(REDIS_TESTS) ]; then $(COMPAT) --fast; else echo "skipped: Redis's own tests"; fi
+	tests/packages/install.sh $(RELEASE)/talus deb
 	$(SMOKE)
 
 # While one writes a command: what lies below the commands stays optimised, they are not.
@@ -227,3 +228,5 @@ setup-jepsen-full:
 
 setup-bench: setup
 	$(call install,$(BENCH_PACKAGES))
+
+include conf/package/packages.mk

@@ -1,0 +1,122 @@
+{{- $name := .Release.Name }}
+{{- $secret := .Values.secret | default $name }}
+{{- if gt (int .Values.replicas) 7 }}{{ fail "a cluster has at most 7 voters" }}{{ end -}}
+# Apart from the pods' template, so that another number of pods restarts none.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}
+  labels: {{ include "talus.labels" . }}
+data:
+  TALUS_NODE__JOIN: "{{ range until (int .Values.replicas) }}{{ $name }}-{{ . }}.{{ include "talus.domain" $ }}:6379 {{ end }}"
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+  labels: {{ include "talus.labels" . }}
+spec:
+  replicas: {{ .Values.replicas }}
+  serviceName: {{ $name }}-nodes
+  # No pod is ready without a majority, so none may wait for another to start. Updates still go one by one.
+  podManagementPolicy: Parallel
+  minReadySeconds: 10
+  selector:
+    matchLabels: {{ include "talus.labels" . }}
+  template:
+    metadata:
+      labels: {{ include "talus.labels" . }}
+      annotations: {{ toJson .Values.podAnnotations }}
+    spec:
+      serviceAccountName: {{ $name }}
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: 90
+      imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
+      nodeSelector: {{ toJson .Values.nodeSelector }}
+      tolerations: {{ toJson .Values.tolerations }}
+      {{- if .Values.spreadOver }}
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: {{ .Values.spreadOver }}
+              labelSelector:
+                matchLabels: {{ include "talus.labels" . }}
+      {{- end }}
+      securityContext:
+        runAsNonRoot: true
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      containers:
+        - name: talus
+          image: {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+          args:
+            - serve
+            - --unattended
+            - --advertise=$(POD_NAME).{{ include "talus.domain" . }}
+            - --cluster-name={{ $name }}
+            - --secret-file=/etc/talus/cluster-secret
+            {{- range $setting, $value := .Values.settings }}
+            - {{ printf "--set=%s=%v" $setting $value | quote }}
+            {{- end }}
+          envFrom:
+            - configMapRef: {name: {{ $name }}}
+          env:
+            - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: TALUS_SERVER__PASSWORD, valueFrom: {secretKeyRef: {name: {{ $secret }}, key: password}}}
+            # For the commands that run beside the node, if it has a token.
+            - {name: TALUS_PASSWORD_FILE, value: /etc/talus/password}
+            {{- range .Values.env }}
+            - {{ toJson . }}
+            {{- end }}
+          ports:
+            - {name: redis, containerPort: 6379}
+            - {name: nodes, containerPort: 16379}
+            - {name: http, containerPort: 21379}
+          # HTTP is served once the node has joined and read its log, which may take an hour.
+          startupProbe:
+            httpGet: {path: /health/live, port: http}
+            periodSeconds: 2
+            failureThreshold: 1800
+          # No restart mends a lost quorum, so that is for readiness alone.
+          livenessProbe:
+            httpGet: {path: /health/live, port: http}
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {path: /health/ready, port: http}
+            periodSeconds: 2
+            timeoutSeconds: 2
+          lifecycle:
+            preStop:
+              exec: {command: [talus, pre-stop]}
+          resources: {{ toJson .Values.resources }}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            - {name: secret, mountPath: /etc/talus, readOnly: true}
+      volumes:
+        - {name: secret, secret: {secretName: {{ $secret }}, defaultMode: 0440}}
+  # They outlast their pods, and the release.
+  volumeClaimTemplates:
+    - metadata: {name: data}
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.class }}
+        storageClassName: {{ . }}
+        {{- end }}
+        resources:
+          requests: {storage: {{ .Values.storage.size }}}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ $name }}
+  labels: {{ include "talus.labels" . }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {{ include "talus.labels" . }}
