@@ -138,30 +138,7 @@ async fn serve(live: Live, original_is_gone: bool) -> Result<(), Failure> {
     disk::start(&server);
     backup::start(&server, backup_location);
     parts.serve_nodes(&server);
-    tokio::spawn(Arc::clone(&server.tls).watch());
-    tokio::spawn(server::publish_events(Arc::clone(&server)));
-    tokio::spawn(server::watch_waiters(Arc::clone(&server)));
-    tokio::spawn(server::watch_users(Arc::clone(&server)));
-    tokio::spawn(server::invalidate_while_cut_off(Arc::clone(&server)));
-    tokio::spawn(server::follow_members_for_monitors(Arc::clone(&server)));
-    tokio::spawn(server::watch_big_keys(Arc::clone(&server)));
-    tokio::spawn(row_price::run(Arc::clone(&server)));
-    tokio::spawn(server::sweep_regularly(Arc::clone(&server)));
-    tokio::spawn(server::watch_restrictions(Arc::clone(&server)));
-    tokio::spawn(reclaim::run(Arc::clone(&server)));
-    tokio::spawn(recovery::watch(Arc::clone(&server)));
-    tokio::spawn(evict::run(Arc::clone(&server)));
-    tokio::spawn(server::save_at_points(Arc::clone(&server)));
-    tokio::spawn(join::find_members(Arc::clone(&server)));
-    tokio::spawn(events::run(Arc::clone(&server)));
-    tokio::spawn(server::announce_changes(Arc::clone(&server)));
-    tokio::spawn(migration::run(Arc::clone(&server)));
-    tokio::spawn(priority::run(Arc::clone(&server)));
-    tokio::spawn(verify::regularly(Arc::clone(&server)));
-    tokio::spawn(level::run(Arc::clone(&server)));
-    tokio::spawn(status::observe(Arc::clone(&server)));
-    tokio::spawn(status::warn(Arc::clone(&server)));
-    tokio::spawn(telemetry::rates::follow(Arc::clone(&server.telemetry)));
+    start_tasks(&server);
     tokio::spawn(serve_clients(Arc::clone(&server), first_users, sockets.resp, sockets.tls));
     let (stop, stopped) = watch::channel(false);
     let http = tokio::spawn(serve_http(Arc::clone(&server), sockets.http, stopped));
@@ -177,6 +154,34 @@ async fn serve(live: Live, original_is_gone: bool) -> Result<(), Failure> {
     parts.end().await;
     let _ = tokio::time::timeout(Duration::from_secs(2), http).await;
     Ok(())
+}
+
+/// What runs beside the clients for as long as the node does.
+fn start_tasks(server: &Arc<Server>) {
+    tokio::spawn(Arc::clone(&server.tls).watch());
+    tokio::spawn(server::publish_events(Arc::clone(server)));
+    tokio::spawn(server::watch_waiters(Arc::clone(server)));
+    tokio::spawn(server::watch_users(Arc::clone(server)));
+    tokio::spawn(server::invalidate_while_cut_off(Arc::clone(server)));
+    tokio::spawn(server::follow_members_for_monitors(Arc::clone(server)));
+    tokio::spawn(server::watch_big_keys(Arc::clone(server)));
+    tokio::spawn(row_price::run(Arc::clone(server)));
+    tokio::spawn(server::sweep_regularly(Arc::clone(server)));
+    tokio::spawn(server::watch_restrictions(Arc::clone(server)));
+    tokio::spawn(reclaim::run(Arc::clone(server)));
+    tokio::spawn(recovery::watch(Arc::clone(server)));
+    tokio::spawn(evict::run(Arc::clone(server)));
+    tokio::spawn(server::save_at_points(Arc::clone(server)));
+    tokio::spawn(join::find_members(Arc::clone(server)));
+    tokio::spawn(events::run(Arc::clone(server)));
+    tokio::spawn(server::announce_changes(Arc::clone(server)));
+    tokio::spawn(migration::run(Arc::clone(server)));
+    tokio::spawn(priority::run(Arc::clone(server)));
+    tokio::spawn(verify::regularly(Arc::clone(server)));
+    tokio::spawn(level::run(Arc::clone(server)));
+    tokio::spawn(status::observe(Arc::clone(server)));
+    tokio::spawn(status::warn(Arc::clone(server)));
+    tokio::spawn(telemetry::rates::follow(Arc::clone(&server.telemetry)));
 }
 
 async fn serve_clients(
