@@ -18,7 +18,7 @@ export SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git -C "$checkout" log -1 --form
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-tree=$work/tree
+tree=$work/context/tree
 
 # PATH: writes a file of the tree
 put() { install -D -m 644 /dev/stdin "$tree/$1"; }
@@ -91,7 +91,7 @@ put_debian() {
 # In Docker's format, which every runtime reads: that of OCI has no place for a health check.
 image() {
   local buildah=(buildah --root "$work/store" --runroot "$work/run" --storage-driver vfs)
-  mkdir -p "$tree/data"
+  mkdir -p "$tree" "$work/context/empty"
   put_debian
   put_binary usr/bin/talus
   put usr/share/doc/talus/LICENSE <"$checkout/LICENSE"
@@ -99,7 +99,7 @@ image() {
   rm -f "$out/talus-$VERSION-$ARCH.image.tar"
   "${buildah[@]}" build --quiet --isolation chroot --format docker --arch "$ARCH" --timestamp "$SOURCE_DATE_EPOCH" \
     --label "org.opencontainers.image.version=$VERSION" --file "$here/../image/Containerfile" \
-    --tag "docker-archive:$out/talus-$VERSION-$ARCH.image.tar:localhost/talus:$VERSION" "$tree" >/dev/null
+    --tag "docker-archive:$out/talus-$VERSION-$ARCH.image.tar:localhost/talus:$VERSION" "$work/context" >/dev/null
 }
 
 mkdir -p "$out"
