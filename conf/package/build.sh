@@ -35,7 +35,7 @@ lay_out() {
   "$talus" completions fish | put usr/share/fish/vendor_completions.d/talus.fish
   "$talus" completions zsh | put "usr/share/zsh/$2/_talus"
   put usr/share/doc/talus/README.md <"$checkout/README.md"
-  gzip -9n <"$checkout/CHANGELOG.md" | put usr/share/doc/talus/changelog.gz
+  gzip -9n <"$checkout/CHANGELOG.md" | put usr/share/doc/talus/NEWS.gz
   mkdir -p "$tree/usr/share/man/man1"
   "$talus" man "$tree/usr/share/man/man1"
   gzip -9n "$tree"/usr/share/man/man1/*
@@ -50,8 +50,11 @@ tarball() {
 
 deb() {
   lay_out lib/systemd/system vendor-completions
-  printf 'Copyright The Talus authors\nLicense: Apache-2.0, in /usr/share/common-licenses/Apache-2.0\n' |
+  printf 'Copyright 2026 The Talus authors\nLicense: Apache-2.0, in /usr/share/common-licenses/Apache-2.0\n' |
     put usr/share/doc/talus/copyright
+  printf 'talus (%s) stable; urgency=medium\n\n  * See NEWS.gz.\n\n -- %s  %s\n' "$VERSION" \
+    "$(sed -n 's/^Maintainer: //p' "$here/control")" "$(date -uRd "@$SOURCE_DATE_EPOCH")" |
+    gzip -9n | put usr/share/doc/talus/changelog.gz
   (cd "$tree" && find usr lib -type f | sort | xargs md5sum) | put DEBIAN/md5sums
   VERSION=$VERSION ARCH=$ARCH KILOBYTES=$(du -sk --apparent-size "$tree" | cut -f 1) GCC=$(g++ -dumpversion) \
     GLIBC=$(readelf -V "$binary" | grep -oP 'GLIBC_\K[0-9.]+' | sort -V | tail -n 1) \
