@@ -4,6 +4,7 @@
 
 use super::alerts::Finding;
 use super::backup::{BackupView, Interval};
+use super::commands::{Batch, Replies};
 use super::migration;
 use super::preflight::Preflight;
 use super::refusal::Refusal;
@@ -15,6 +16,7 @@ use crate::config::live::Shown;
 use crate::server::Export;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
+use std::net::SocketAddr;
 use std::ops::{Not, Range};
 use utoipa::ToSchema;
 
@@ -54,6 +56,8 @@ pub trait AdminBackend: Send + Sync + 'static {
     fn export(&self, reader: Reader, format: Format) -> Answer<'_, Export>;
     /// The next page of the change feed.
     fn changes(&self, reader: Reader, watch: Watch) -> Answer<'_, Page>;
+    /// Runs Redis's commands for somebody at an address.
+    fn commands(&self, from: SocketAddr, reader: Reader, batch: Batch) -> Answer<'_, Vec<Replies>>;
     /// All metrics in the text format of Prometheus.
     fn metrics(&self) -> String;
     /// The numbers of all members; with the names of keys if the reader may list them all.
@@ -64,6 +68,8 @@ pub trait AdminBackend: Send + Sync + 'static {
     fn alerts(&self) -> Answer<'_, Vec<Finding>>;
     /// The configuration of this node.
     fn settings(&self) -> Vec<Shown>;
+    /// That of any member.
+    fn settings_of(&self, member: u64) -> Answer<'_, Vec<Shown>>;
     /// How the migration from another server is doing.
     fn migration(&self) -> Answer<'_, migration::Status>;
     /// Begins or ends one.
@@ -78,14 +84,14 @@ pub enum Reader {
     /// Who says to be a user.
     User(Login),
     /// Who says nothing, and is at this address of this machine, where there is no token.
-    Local(std::net::SocketAddr),
+    Local(SocketAddr),
 }
 
 /// Who somebody says they are.
 #[derive(Clone)]
 pub struct Login {
     /// Where they are.
-    pub address: std::net::SocketAddr,
+    pub address: SocketAddr,
     /// The name of a user of ACL.
     pub user: Vec<u8>,
     /// Its password.
@@ -99,6 +105,8 @@ pub enum Right {
     Look,
     /// To see the settings.
     SeeSettings,
+    /// To see who has changed what.
+    SeeAudit,
     /// To change anything.
     Change,
     /// To make the cluster a replica of another server, and to see how that goes.
@@ -111,6 +119,7 @@ impl Right {
         match self {
             Right::Look => &["INFO"],
             Right::SeeSettings => &["CONFIG", "GET", "*"],
+            Right::SeeAudit => &["ACL", "LOG"],
             Right::Change => &["CONFIG", "SET", "", ""],
             Right::Migrate => &["REPLICAOF", "NO", "ONE"],
         }

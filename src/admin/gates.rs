@@ -1,9 +1,11 @@
 //! What every request passes before its handler: time, origin, token or user.
 
-use super::Limits;
+use super::audit::Draft;
 use super::backend::{AdminBackend, Login, Reader, Right};
 use super::listener::Peer;
 use super::refusal::{Code, Refusal};
+use super::sessions::{self, InSession};
+use super::{Limits, commands};
 use crate::config::address::host_and_port;
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::{Method, header};
@@ -39,26 +41,39 @@ fn is_harmless(request: &Request) -> bool {
     reads(request) || header(header::ORIGIN).is_none_or(own)
 }
 
-fn reads(request: &Request) -> bool {
+/// Whether its method says that it changes nothing.
+pub fn reads(request: &Request) -> bool {
     [Method::GET, Method::HEAD].contains(request.method())
 }
+
+/// As whom a request was let in, for people.
+#[derive(Clone)]
+pub struct Who(pub String);
 
 /// Lets in who has the token, or is a user with the right to the request; while there is no token, also
 /// whoever is on this machine.
 pub async fn authorized(
     State((limits, backend)): State<(Limits, Arc<dyn AdminBackend>)>,
     ConnectInfo(Peer(address)): ConnectInfo<Peer>,
-    request: Request,
+    mut request: Request,
     next: Next,
 ) -> Result<Response, Refusal> {
-    let is_admitted = match limits.token.is_empty() {
-        true => is_local(address, &request),
-        false => has_token(&limits, &request),
+    let is_in_session = request.extensions().get::<InSession>().is_some();
+    let (who, admitted) = match limits.token.is_empty() {
+        true if !is_in_session && is_local(address, &request) => ("this machine".into(), Ok(())),
+        false if has_token(&limits, &request) => ("the token".into(), Ok(())),
+        _ => {
+            let login = login(address, &request).ok_or_else(unauthorized)?;
+            let who = format!("user {}", String::from_utf8_lossy(&login.user));
+            (who, backend.admit(login, right_to(&request)).await)
+        }
     };
-    if !is_admitted {
-        let login = login(address, &request).ok_or_else(unauthorized)?;
-        backend.admit(login, right_to(&request)).await?;
+    if let Some(draft) = request.extensions().get::<Arc<Draft>>() {
+        let is_proven = admitted.as_ref().err().is_none_or(|it| it.code == Code::Forbidden);
+        draft.entry().who = is_proven.then(|| who.clone());
     }
+    admitted?;
+    request.extensions_mut().insert(Who(who));
     Ok(next.run(request).await)
 }
 
@@ -114,16 +129,19 @@ fn login(address: SocketAddr, request: &Request) -> Option<Login> {
 fn right_to(request: &Request) -> Right {
     match request.uri().path() {
         path if path.starts_with("/v1/migration") => Right::Migrate,
+        // What commands need beyond it, ACL decides.
+        sessions::PATH | commands::PATH => Right::Look,
         _ if !reads(request) => Right::Change,
         // Writes wait for it, and every replica reads all its data.
         "/v1/digest" => Right::Change,
-        "/v1/config" => Right::SeeSettings,
+        path if path.ends_with("/config") => Right::SeeSettings,
+        "/v1/audit" => Right::SeeAudit,
         _ => Right::Look,
     }
 }
 
 /// Compares in a time that depends on the lengths only.
-fn equal(a: &[u8], b: &[u8]) -> bool {
+pub fn equal(a: &[u8], b: &[u8]) -> bool {
     let differences = a.iter().zip(b).fold(0, |all, (a, b)| all | (a ^ b));
     a.len() == b.len() && differences == 0
 }

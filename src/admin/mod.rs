@@ -7,12 +7,15 @@
 //! * A request is bounded in size and time, connections in number and silence.
 //! * What is refused says why, and what to do instead, as JSON.
 //! * Nothing changes for a web page of another origin.
-//! * Without the token or a user, only health and the description are told; all else only on this
-//!   machine, and only while there is no token.
+//! * Without the token or a user, only health, the description and the files of the console are told;
+//!   all else only on this machine, and only while there is no token.
+//! * Every change that is asked for is in the audit log.
 
 pub mod alerts;
+mod audit;
 pub mod backend;
 pub mod backup;
+pub mod commands;
 pub mod data;
 mod gates;
 mod listener;
@@ -20,6 +23,7 @@ pub mod migration;
 mod preflight;
 pub mod refusal;
 pub mod routes;
+mod sessions;
 pub mod stats;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -29,7 +33,6 @@ use crate::tls::Tls;
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::middleware::{from_fn, from_fn_with_state};
-use axum::routing::get;
 pub use backend::{Action, AdminBackend, ClusterFacts, ClusterView, DigestView, Done};
 use listener::{Limited, Peer};
 pub use preflight::Preflight;
@@ -68,15 +71,17 @@ impl Limits {
 pub fn router(backend: Arc<dyn AdminBackend>, limits: &Limits) -> Router {
     let reader = from_fn_with_state(limits.clone(), gates::reader);
     let guarded = routes::guarded()
-        .route("/v1/stats", get(stats::stats).route_layer(reader.clone()))
+        .merge(routes::guarded_for_readers().route_layer(reader.clone()))
         .route_layer(from_fn_with_state((limits.clone(), backend.clone()), gates::authorized))
-        .route_layer(from_fn(gates::same_origin));
+        .route_layer(from_fn(gates::same_origin))
+        .route_layer(from_fn_with_state(audit::Audit::default(), audit::record));
     let data = data::routes(limits).route_layer(reader);
     routes::open()
         .merge(guarded)
         .merge(data)
         .fallback(gates::unknown)
         .method_not_allowed_fallback(gates::wrong_method)
+        .layer(from_fn_with_state(sessions::Sessions::default(), sessions::resume))
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
         .layer(from_fn_with_state(limits.clone(), gates::in_time))
         .with_state(backend)

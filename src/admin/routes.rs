@@ -1,10 +1,10 @@
 //! Every path, its handler and its description.
 
 use super::backend::{Action, AdminBackend, ClusterView, DigestView, Done, NewMember};
-use super::backup;
 use super::migration::{self, abort_migration, cut_over, start_migration};
 use super::preflight::Preflight;
 use super::refusal::{Code, Refusal};
+use super::{audit, backup, commands, sessions};
 use crate::config::live::Shown;
 use axum::extract::rejection::{JsonRejection, PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
@@ -56,11 +56,24 @@ pub fn guarded() -> Router<Arc<dyn AdminBackend>> {
         .route("/v1/backup/jobs", get(backup::backup_jobs).post(backup::begin_backup))
         .route("/v1/backup/schedule", post(backup::schedule_backups))
         .route("/v1/config", get(config))
+        .route("/v1/members/{id}/config", get(member_config))
+        .route(
+            sessions::PATH,
+            get(sessions::who).post(sessions::sign_in).delete(sessions::sign_out),
+        )
         .route(
             "/v1/migration",
             get(migration::migration).post(start_migration).delete(abort_migration),
         )
         .route("/v1/migration/cutover", post(cut_over))
+}
+
+/// What needs the same, and answers by what its caller may read.
+pub fn guarded_for_readers() -> Router<Arc<dyn AdminBackend>> {
+    Router::new()
+        .route(commands::PATH, post(commands::command))
+        .route("/v1/audit", get(audit::audit))
+        .route("/v1/stats", get(super::stats::stats))
 }
 
 /// The description of the interface.
@@ -94,6 +107,12 @@ pub fn guarded() -> Router<Arc<dyn AdminBackend>> {
         backup::begin_backup,
         backup::schedule_backups,
         config,
+        member_config,
+        sessions::who,
+        sessions::sign_in,
+        sessions::sign_out,
+        commands::command,
+        audit::audit,
         migration::migration,
         migration::start_migration,
         migration::cut_over,
@@ -375,6 +394,16 @@ async fn recover(State(backend): Backend, recovery: Input<Recovery>) -> Output<D
 #[utoipa::path(get, path = "/v1/config", responses((status = 200, body = Vec<Shown>)))]
 async fn config(State(backend): Backend) -> Json<Vec<Shown>> {
     Json(backend.settings())
+}
+
+/// The same of any member.
+#[utoipa::path(get, path = "/v1/members/{id}/config", params(("id" = u64, Path)), responses(
+    (status = 200, body = Vec<Shown>),
+    (status = 404, body = Refusal),
+    (status = 409, body = Refusal),
+))]
+async fn member_config(State(backend): Backend, id: Member) -> Output<Vec<Shown>> {
+    Ok(Json(backend.settings_of(id?.0).await?))
 }
 
 async fn run(backend: &Arc<dyn AdminBackend>, action: Action) -> Output<Done> {

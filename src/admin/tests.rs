@@ -142,6 +142,15 @@ impl AdminBackend for Fake {
         async { Err(Refusal::new(Code::NotKept, "no changes")) }.boxed()
     }
 
+    fn commands(
+        &self,
+        _: std::net::SocketAddr,
+        _: Reader,
+        _: commands::Batch,
+    ) -> Answer<'_, Vec<commands::Replies>> {
+        async { Err(Refusal::new(Code::NoLeader, "no data")) }.boxed()
+    }
+
     fn metrics(&self) -> String {
         "# EOF\n".into()
     }
@@ -160,6 +169,10 @@ impl AdminBackend for Fake {
 
     fn settings(&self) -> Vec<Shown> {
         Live::new(crate::config::Loaded::default()).show()
+    }
+
+    fn settings_of(&self, _: u64) -> Answer<'_, Vec<Shown>> {
+        async { Ok(self.settings()) }.boxed()
     }
 
     fn migration(&self) -> Answer<'_, migration::Status> {
@@ -348,6 +361,9 @@ async fn without_a_token_others_than_this_machine_need_a_user_with_the_right() {
         (there, "localhost", "Bearer ", "GET", "/v1/export?format=rdb", 401),
         (here, "evil.example:1", "", "GET", "/v1/changes", 401),
         (there, "db", ANN, "GET", "/v1/config", 403),
+        (there, "db", ANN, "GET", "/v1/members/2/config", 403),
+        (there, "db", ANN, "GET", "/v1/audit", 403),
+        (there, "db", "", "POST", "/v1/command", 401),
         (there, "db", ANN, "GET", "/v1/migration", 403),
         (there, "db", ANN, "GET", "/v1/digest", 403),
         (there, "db", ANN, "POST", "/v1/snapshot", 403),
@@ -403,7 +419,7 @@ async fn every_path_is_described() {
     let (_, description) = server.ask("GET /api/openapi.json", "").await;
     let paths = description["paths"].as_object().expect("paths");
     let verbs: usize = paths.values().filter_map(Value::as_object).map(serde_json::Map::len).sum();
-    assert_eq!((paths.len(), verbs), (26, 29));
+    assert_eq!((paths.len(), verbs), (33, 38));
     for path in paths.keys() {
         let path = path.replace("{id}", "3");
         let statuses = [

@@ -52,7 +52,7 @@ pub enum SetError {
 }
 
 /// One setting as people see it.
-#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, utoipa::ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
 pub struct Shown {
     /// `section.key`
     #[schema(example = "server.port")]

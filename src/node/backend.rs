@@ -1,6 +1,7 @@
 //! Administration of this node, behind HTTP and gRPC.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,12 +17,13 @@ use storage::SLOTS;
 
 use super::orders::{self, Order};
 use super::service::ask_digest;
-use super::{backup, changes, data, recovery, stats, verify};
+use super::{backup, changes, data, guests, recovery, stats, verify};
 use crate::admin::alerts::{self, Finding};
 use crate::admin::backend::{
     Answer, Load, Login, MemberView, Reader, Right, Role, State, open_members,
 };
 use crate::admin::backup::{BackupView, Interval};
+use crate::admin::commands::{Batch, Replies};
 use crate::admin::refusal::Code;
 use crate::admin::stats::{Event, Stats};
 use crate::admin::{
@@ -148,6 +150,14 @@ impl Backend {
     }
 }
 
+/// The revision of a user whose password is right, and who has a right.
+pub(super) async fn vouch(server: &Server, login: &Login, right: Right) -> Result<u64, Refusal> {
+    let request: Vec<Bytes> = right.request().iter().copied().map(Bytes::from).collect();
+    let Login { address, user, password } = login;
+    let vouched = server.vouch(*address, [user, password], &request, right != Right::Look);
+    vouched.await.map(|user| user.revision).map_err(|error| not_admitted(&error))
+}
+
 fn not_admitted(error: &ReplyError) -> Refusal {
     match error {
         ReplyError::WrongPass => {
@@ -169,13 +179,7 @@ const SNAPSHOT_MAX: Duration = Duration::from_secs(50);
 
 impl AdminBackend for Backend {
     fn admit(&self, login: Login, right: Right) -> Answer<'_, ()> {
-        Box::pin(async move {
-            let request: Vec<Bytes> = right.request().iter().copied().map(Bytes::from).collect();
-            let Login { address, user, password } = &login;
-            let needs_latest = right != Right::Look;
-            let vouched = self.server.vouch(*address, [user, password], &request, needs_latest);
-            vouched.await.map_err(|error| not_admitted(&error))
-        })
+        Box::pin(async move { vouch(&self.server, &login, right).await.map(drop) })
     }
 
     fn ready(&self) -> Result<(), String> {
@@ -251,6 +255,10 @@ impl AdminBackend for Backend {
         Box::pin(data::changes(&self.server, reader, watch))
     }
 
+    fn commands(&self, from: SocketAddr, reader: Reader, batch: Batch) -> Answer<'_, Vec<Replies>> {
+        Box::pin(guests::run(&self.server, from, reader, batch))
+    }
+
     fn metrics(&self) -> String {
         self.server.metrics()
     }
@@ -278,6 +286,10 @@ impl AdminBackend for Backend {
 
     fn settings(&self) -> Vec<Shown> {
         self.server.config.show()
+    }
+
+    fn settings_of(&self, member: u64) -> Answer<'_, Vec<Shown>> {
+        Box::pin(orders::give(&self.server, member, Order::Settings))
     }
 
     fn migration(&self) -> Answer<'_, crate::migrate::Status> {

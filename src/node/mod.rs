@@ -16,6 +16,7 @@ mod drain;
 mod events;
 mod evict;
 mod gate;
+mod guests;
 mod join;
 mod level;
 mod migration;

@@ -18,7 +18,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{backend, backup, changes, service, stats, verify};
+use super::{backend, backup, changes, guests, service, stats, verify};
 use crate::admin::backup::Interval;
 use crate::admin::{Action, Code, Refusal};
 use crate::backup::Task;
@@ -54,6 +54,10 @@ pub(super) enum Order {
     Stats,
     /// Say what has happened to your machine from a time on, and to the topology within a span.
     Events { since_ms: u64, topology_ms: Range<u64> },
+    /// Run Redis's commands for somebody who has come over HTTP.
+    Commands { visit: guests::Visit },
+    /// Say the settings.
+    Settings,
 }
 
 impl Order {
@@ -62,7 +66,8 @@ impl Order {
         Duration::from_secs(match self {
             Self::Stats | Self::Events { .. } => 1,
             Self::Drain { .. } | Self::Digest { .. } => 10,
-            Self::Backup { .. } | Self::BackupJob => 10,
+            Self::Backup { .. } | Self::BackupJob | Self::Settings => 10,
+            Self::Commands { .. } => guests::TIME_MAX.as_secs() + 1,
             Self::ScheduleBackups { .. } => 45,
             Self::Preflight { .. } | Self::Condemn { .. } => 30,
             Self::Rejoin { .. } => 45,
@@ -156,6 +161,8 @@ fn carry_out(server: &Arc<Server>, order: Order) -> BoxFuture<'_, Result<Value, 
             Order::Events { since_ms, topology_ms } => {
                 return Ok(json!(stats::own_events(server, since_ms, &topology_ms)));
             }
+            Order::Commands { visit } => return Ok(guests::run_here(server, visit).await?.into()),
+            Order::Settings => return Ok(json!(server.config.show())),
             Order::Condemn { place } => {
                 take_out(server, &replica, |marks| marks.diverged = Some(place)).await?;
             }

@@ -80,7 +80,8 @@ const PROTECTED: &str = "-DENIED Talus is running in protected mode because prot
      accepted from the loopback interface. Set server.password, or server.protected_mode = \
      false if the network is trusted.\r\n";
 
-fn refusal(server: &Server, address: SocketAddr) -> Option<&'static str> {
+/// The error for a client at an address, as it is written, if that is not let in.
+pub(super) fn refusal(server: &Server, address: SocketAddr) -> Option<&'static str> {
     let config = server.config.config();
     if server.clients.len() >= config.server.clients_max as usize {
         return Some("-ERR max number of clients reached\r\n");

@@ -70,7 +70,7 @@ use crate::telemetry::Metrics;
 use crate::threads::Threads;
 use crate::tls::Tls;
 
-pub use access::watch_users;
+pub use access::{Guest, watch_users};
 pub use admin::{
     Allocator, Blocked, FirstUsers, MemoryMarks, RunningScripts, Saves, SlowLog, announce_changes,
     reload_settings, save_at_points,
@@ -256,6 +256,8 @@ impl Gatekeeper for Server {
             {
                 Door::Sentinel
             }
+            // A guest has come by no port, and could follow no redirect.
+            _ if client.local_address().port() == 0 => Door::Standalone,
             Routing::Forward => Door::Standalone,
             Routing::Redirect => Door::Cluster,
         }

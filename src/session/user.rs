@@ -27,7 +27,8 @@ impl Session {
         self.authenticated = gate.credentials(&self.user).is_open();
     }
 
-    fn log_in(&mut self, user: &Arc<User>) {
+    /// Becomes a user whose password was checked.
+    pub fn log_in(&mut self, user: &Arc<User>) {
         self.client.login.begin(Arc::clone(user));
         (self.user, self.authenticated) = (Arc::clone(user), true);
     }

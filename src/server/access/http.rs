@@ -1,12 +1,13 @@
 //! Users at the port for HTTP: by the same passwords, rules, delays and log of denials as at that for Redis clients.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use resp::ReplyError;
 
 use crate::commands;
-use crate::commands::acl::{Context, Denial};
+use crate::commands::acl::{Context, Denial, User};
 use crate::server::{Client, Server, reads};
 use crate::session::Gatekeeper;
 
@@ -23,9 +24,8 @@ impl Server {
         request: &[Bytes],
     ) -> Result<Client, ReplyError> {
         let client = Client::passing(address);
-        if let Some(login @ [name, _]) = login {
-            self.vouch(address, login, request, true).await?;
-            client.login.begin(self.users().get(name).cloned().ok_or(ReplyError::WrongPass)?);
+        if let Some(login) = login {
+            client.login.begin(self.vouch(address, login, request, true).await?);
         } else {
             reads::barrier(&self.replica.load_full()).await?;
             if self.requires_password() {
@@ -35,7 +35,7 @@ impl Server {
         self.recheck(&client, request).map(|_| client)
     }
 
-    /// Whether somebody at `address` knows a user's password, and that user may make a request. The users
+    /// The user whose password somebody at `address` knows, if that user may make a request. The users
     /// that this node knows will do without a quorum, unless it `needs_latest`.
     ///
     /// # Errors
@@ -46,7 +46,7 @@ impl Server {
         [name, password]: [&[u8]; 2],
         request: &[Bytes],
         needs_latest: bool,
-    ) -> Result<(), ReplyError> {
+    ) -> Result<Arc<User>, ReplyError> {
         if needs_latest {
             reads::barrier(&self.replica.load_full()).await?;
         } else {
@@ -63,6 +63,6 @@ impl Server {
         });
         let user = user.ok_or(ReplyError::WrongPass).inspect_err(|_| note(&Denial::Auth))?;
         let checked = user.check(commands::find(request)?, request);
-        checked.inspect_err(note).map_err(|denial| denial.error(name))
+        checked.inspect_err(note).map(|()| Arc::clone(user)).map_err(|denial| denial.error(name))
     }
 }

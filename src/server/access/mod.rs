@@ -9,6 +9,7 @@
 
 mod denials;
 mod freshness;
+mod guest;
 mod http;
 mod login;
 mod recheck;
@@ -28,6 +29,7 @@ use crate::config::Live;
 use crate::session::Gatekeeper;
 use crate::telemetry::Metrics;
 use denials::Denials;
+pub use guest::Guest;
 use throttle::Throttle;
 
 /// Changes of users are flushed to the store's files no more often.
