@@ -1,4 +1,4 @@
-//! Administration over HTTP: health, metrics, membership, exports and changes.
+//! Administration over HTTP: health, metrics, membership, exports, changes, and the console.
 //!
 //! `backend` says what a node can be asked, `routes` under which path, `gates` who may ask.
 //! Nothing here decides anything about the cluster: that is the backend's.
@@ -16,6 +16,7 @@ mod audit;
 pub mod backend;
 pub mod backup;
 pub mod commands;
+mod console;
 pub mod data;
 mod gates;
 mod listener;
@@ -77,6 +78,7 @@ pub fn router(backend: Arc<dyn AdminBackend>, limits: &Limits) -> Router {
         .route_layer(from_fn_with_state(audit::Audit::default(), audit::record));
     let data = data::routes(limits).route_layer(reader);
     routes::open()
+        .merge(console::routes())
         .merge(guarded)
         .merge(data)
         .fallback(gates::unknown)

@@ -364,6 +364,7 @@ async fn without_a_token_others_than_this_machine_need_a_user_with_the_right() {
         (there, "db", ANN, "GET", "/v1/members/2/config", 403),
         (there, "db", ANN, "GET", "/v1/audit", 403),
         (there, "db", "", "POST", "/v1/command", 401),
+        (there, "db", "", "GET", "/console/", 200),
         (there, "db", ANN, "GET", "/v1/migration", 403),
         (there, "db", ANN, "GET", "/v1/digest", 403),
         (there, "db", ANN, "POST", "/v1/snapshot", 403),

@@ -121,6 +121,7 @@ impl Started {
         }
         if let Some(http) = self.http {
             let url = format!("{}://{http}/", if self.is_https { "https" } else { "http" });
+            text += &format!("  console   {url}console/\n");
             text += &format!(
                 "  http      {url:<28} health /health/ready · metrics /metrics · API /api/openapi.json\n"
             );

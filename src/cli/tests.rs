@@ -234,6 +234,7 @@ fn the_start_up_block() {
         "",
         "  talus 0.1.0 · node 1 · cluster \"default\" (3f9c…)         ready in 0.21 s",
         "  redis     redis://127.0.0.1:6379       try: redis-cli -p 6379",
+        "  console   http://127.0.0.1:21379/console/",
         "  http      http://127.0.0.1:21379/      health /health/ready · metrics /metrics · API /api/openapi.json",
         "  raft      leader, term 3, 1 voter      data /nowhere",
         "  memory    128 MiB for data             of 512 MiB (/a/memory.max)",

@@ -96,6 +96,7 @@ impl Playground {
         }
         let stays = if self.keep.is_some() { "kept" } else { "removed at the end" };
         let port = self.base_port;
+        text += &format!("  console   {}/console/\n", layout.url(1));
         text += &format!("  try       redis-cli -p {port}\n");
         text += &format!("  status    talus cluster status --url {}\n", layout.urls().join(","));
         text += &format!("  data      {} ({stays})\n", layout.root.display());

@@ -1,0 +1,95 @@
+// Backups: where they lie, how recent they are, and the work on them.
+
+import { ask, now, polled } from "../api.js";
+import { meter } from "../charts.js";
+import { cli } from "../cluster.js";
+import { confirm } from "../dialogs.js";
+import { bytes, capital, count, descending, moment, seconds } from "../format.js";
+import { badge, button, card, note, table, terminal, tiles, when } from "../widgets.js";
+
+const backup = polled("backup", 4900);
+const jobs = polled("backup/jobs", 1900);
+const done = () => [backup, jobs].forEach((it) => it.expire());
+
+const create = () =>
+  confirm({
+    title: "Take a backup",
+    verb: "Begin",
+    text: "A member writes it, and verifies it by restoring it. Clients are served meanwhile.",
+    cli: () => cli("backup create"),
+    done,
+    act: async () => ({ message: `node ${(await ask("POST", "backup/jobs")).node} takes a backup` }),
+  });
+
+const schedule = ({ every_s }) =>
+  confirm({
+    title: "Schedule backups",
+    verb: "Set",
+    done,
+    fields: [
+      {
+        name: "hours",
+        label: "Hours from one to the next; none ends the schedule",
+        type: "number",
+        min: 1,
+        value: Math.ceil(every_s / 3600) || 24,
+      },
+    ],
+    cli: ({ hours }) => cli(`backup schedule ${hours ? `--every ${hours}h` : "--off"}`),
+    act: ({ hours }) => ask("POST", "backup/schedule", { every_s: hours ? 3600 * hours : null }),
+  });
+
+const work = (all) =>
+  table(
+    "Jobs",
+    [
+      ["Node", (it) => it.node],
+      ["Begun", (it) => moment(it.begun_ms)],
+      ["Phase", (it) => badge(it.phase, { done: "good", failed: "bad" }[it.phase] ?? "accent")],
+      [
+        "Progress",
+        (it) => (it.outcome ? capital(it.outcome) : meter(it.bytes_done, it.bytes_total, bytes(it.bytes_done))),
+        "text",
+      ],
+    ],
+    descending(all, (it) => it.begun_ms),
+    "No node has worked on a backup since it started.",
+  );
+
+const page = (state) => [
+  tiles(
+    [
+      "Last verified by a restore",
+      state.verified_ms ? `${seconds(Math.max(now() - state.verified_ms, 0) / 1000)} ago` : "Never",
+      state.verified_ms && moment(state.verified_ms),
+    ],
+    ["Schedule", state.every_s ? `Every ${seconds(state.every_s)}` : "None", state.location],
+    ["Log archived up to", count(state.archived_index), "any moment until then can be restored"],
+  ),
+  card(
+    "The last job of each node",
+    [button("Schedule", () => schedule(state)), button("Take a backup", create, { class: "primary" })],
+    when(jobs, work),
+  ),
+  card(
+    "Restore",
+    null,
+    note("A restore needs no running node, and founds a new cluster. So it is done in a terminal."),
+    terminal(`talus backup list ${state.location}`),
+    terminal(`talus backup restore ${state.location} --data-dir DIR`),
+  ),
+];
+
+const unset = ({ message, help }) =>
+  card(
+    "Backups are not set up",
+    null,
+    note(`${capital(message)}: ${help}.`),
+    terminal("talus serve --backup-location s3://BUCKET/talus"),
+  );
+
+export default {
+  title: "Backups",
+  icon: "M3 4h18v5H3zM5 9v11h14V9M10 13h4",
+  view: () => (!backup.value && backup.error?.code === "conflict" ? unset(backup.error) : when(backup, page)),
+};

@@ -1,0 +1,77 @@
+// The keys that are used most, and those that hold most. The nodes keep both lists all the time.
+
+import { meters } from "../charts.js";
+import { stats } from "../cluster.js";
+import { h } from "../dom.js";
+import { bytes, count, descending, grouped, rate, sum } from "../format.js";
+import { badge, button, card, code, columns, note, table, when } from "../widgets.js";
+import { show } from "./keys.js";
+import { TYPES } from "./value.js";
+
+const HOT_MAX = 15;
+
+const name = ({ db, key }) =>
+  key == null ? h("em", "hidden") : button(code(key), () => show(db, key), { class: "link" });
+const KEY_COLUMNS = [
+  ["Key", name, "data"],
+  ["Database", (it) => it.db, "number"],
+];
+
+/** Requests count where their client is connected, so those of all nodes are added up; hidden names cannot be. */
+function hottest(all, keyOf) {
+  const groups = grouped(all, (it) => (it.key == null ? it : `${it.db} ${keyOf(it)}`));
+  const rows = groups.map((same) => ({ ...same[0], per_second: sum(same, (it) => it.per_second) }));
+  return descending(rows, (it) => it.per_second).slice(0, HOT_MAX);
+}
+
+function hot(title, rows, first = KEY_COLUMNS) {
+  return card(
+    title,
+    null,
+    table(title, [...first, meters("A second", rows, (it) => it.per_second, rate)], rows, "None stands out now."),
+  );
+}
+
+function page(view, nodes) {
+  const [reads, writes] = ["hot_reads", "hot_writes"].map((list) => nodes.flatMap((node) => node[list]));
+  const big = (nodes.find((it) => it.id === view.leader) ?? nodes[0]).big_keys;
+  const prefix = ({ key }) => key.slice(0, key.indexOf(":") + 1);
+  const prefixes = hottest(
+    [...reads, ...writes].filter((it) => it.key?.includes(":")),
+    prefix,
+  );
+  const size = (it) => (it.unit === "bytes" ? bytes(it.size) : `${count(it.size)} ${it.unit}`);
+  return [
+    [...reads, ...writes, ...big].some((it) => it.key == null) &&
+      note("Names are only shown to a user who may read all keys."),
+    columns(
+      hot(
+        "Read most",
+        hottest(reads, (it) => it.key),
+      ),
+      hot(
+        "Written most",
+        hottest(writes, (it) => it.key),
+      ),
+    ),
+    columns(
+      card(
+        "Largest of each type",
+        null,
+        table(
+          "Big keys",
+          [...KEY_COLUMNS, ["Type", (it) => badge(TYPES[it.type]?.label ?? it.type)], ["Size", size, "number"]],
+          big,
+          "None was found yet.",
+        ),
+      ),
+      hot("Hot keys by prefix", prefixes, [["Prefix", (it) => code(prefix(it)), "data"], KEY_COLUMNS[1]]),
+    ),
+  ];
+}
+
+export default {
+  title: "Hot and big keys",
+  icon: "M12 2c1 5 7 7 7 13a7 7 0 0 1-14 0c0-2 1-4 2.5-5c0 2 1 3 2 3c0-4 0-8 2.5-11z",
+  view: (view) => when(stats, (nodes) => page(view, nodes)),
+};
