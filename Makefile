@@ -16,7 +16,7 @@ export TALUS_RCLONE ?= $(RCLONE)
 
 BUILD_PACKAGES := gcc g++ make libclang-dev
 TEST_PACKAGES  := redis-server redis-tools curl iproute2 python3-pip python3-venv e2fsprogs mount strace tcl
-TEST_PACKAGES  += prometheus prometheus-redis-exporter gettext-base
+TEST_PACKAGES  += prometheus prometheus-redis-exporter gettext-base chromium
 # The smoke suite needs the first two, all faults of the full one the rest.
 JEPSEN_PACKAGES := iproute2 nftables
 JEPSEN_FULL_PACKAGES := $(JEPSEN_PACKAGES) iptables strace e2fsprogs mount etcd-server redis-server
@@ -26,7 +26,7 @@ CLIENTS := $(abspath $(CARGO_TARGET_DIR)/..)/clients
 PYTHON_CLIENTS := redis==8.1.0 celery[redis]==5.7.0 kombu==5.7.0 rq==3.1.0 django==5.2.20 flask==3.1.3 \
   flask-caching==2.5.1 cachelib==0.17.2 flask-session==0.8.0 opentelemetry-proto==1.46.2
 NODE_CLIENTS := redis@5.12.1 ioredis@5.9.2 bullmq@6.9.0 redlock@4.2.0 socket.io@4.8.4 socket.io-client@4.8.4 \
-  @socket.io/redis-adapter@8.3.0
+  @socket.io/redis-adapter@8.3.0 playwright-core@1.56.1 axe-core@4.14.1
 # One profile for everything: another one would be another build of RocksDB.
 CARGO_FLAGS := --workspace --locked --release
 RELEASE := $(CARGO_TARGET_DIR)/release

@@ -11,6 +11,8 @@ mod blocking;
 mod changes;
 #[path = "cluster/clocks.rs"]
 mod clocks;
+#[path = "cluster/console.rs"]
+mod console;
 #[path = "cluster/doctor.rs"]
 mod doctor;
 #[path = "cluster/doors.rs"]
