@@ -1,7 +1,7 @@
 //! Keeps the list of big keys true: measures again those that it has, and walks all keys for those that it lacks.
 //!
 //! Invariants
-//! * The walk takes at most a two-hundredth of one thread's time, and pushes nothing out of the caches.
+//! * After its first second a walk takes a two-hundredth of one thread's time. It pushes nothing out of the caches.
 //! * It writes nothing, and nobody waits for it.
 
 use std::sync::{Arc, Weak};
@@ -21,7 +21,9 @@ const PERIOD: Duration = Duration::from_secs(1);
 const REST: Duration = Duration::from_secs(600);
 /// Keys of one step of a walk.
 const STEP_KEYS: usize = 2000;
-/// After a step the walk pauses for so many times as long.
+/// A small store is walked at once.
+const UNPAUSED: Duration = Duration::from_secs(1);
+/// Beyond that, after a step the walk pauses for so many times as long.
 const PAUSES: u32 = 200;
 
 /// For as long as the node runs.
@@ -62,6 +64,7 @@ async fn walk_regularly(server: &Arc<Server>) {
 
 /// Ends early when the store is gone.
 async fn walk(server: &Arc<Server>, store: &Weak<Store>) -> storage::Result<()> {
+    let unpaused_until = now() + UNPAUSED;
     for db in store.upgrade().map(|store| store.stats().dbs).unwrap_or_default() {
         let mut after = None;
         while let Some(store) = store.upgrade() {
@@ -70,7 +73,9 @@ async fn walk(server: &Arc<Server>, store: &Weak<Store>) -> storage::Result<()> 
                 step(&store.snapshot()?.view(db.db, LOG_TIME), after, &telemetry.big_keys)
             });
             after = stepped.await.unwrap_or(Ok(None))?;
-            sleep(begun.elapsed() * PAUSES).await;
+            if begun > unpaused_until {
+                sleep(begun.elapsed() * PAUSES).await;
+            }
             if after.is_none() {
                 break;
             }
