@@ -73,13 +73,16 @@ pub(super) async fn run(server: Arc<Server>) {
 }
 
 fn tell(server: &Server, (kind, member, text): Change, topology: Option<Topology>) {
+    // As `/v1/events` names it.
+    let name = serde_json::json!(kind);
+    let event = name.as_str();
     match kind {
         Kind::NoLeader | Kind::Away | Kind::Trouble => {
-            tracing::warn!(event = ?kind, member, "{text}")
+            tracing::warn!(event, member, "{text}")
         }
         // The start has a line of its own, and snapshots are routine.
-        Kind::Started | Kind::Snapshot => tracing::debug!(event = ?kind, member, "{text}"),
-        _ => tracing::info!(event = ?kind, member, "{text}"),
+        Kind::Started | Kind::Snapshot => tracing::debug!(event, member, "{text}"),
+        _ => tracing::info!(event, member, "{text}"),
     }
     let time_ms = server.replica.load().consensus.agreed_time_ms();
     server.telemetry.history.add(Event { time_ms, kind, member, text, topology });
@@ -190,10 +193,14 @@ fn changes_of_members(before: Option<&Topology>, after: &Topology, status: &Stat
         };
         for (kind, what) in part.into_iter().chain(presence) {
             let mut text = format!("{} {what} ({})", name(status, id), margin(after));
-            if kind == Kind::Away {
-                text +=
-                    &format!("; start it, or if it is gone for good: talus cluster remove {id}");
-            }
+            text += &match (kind, spare(after)) {
+                (Kind::Away, Some(_)) => {
+                    format!("; start it, or if it is gone for good: talus cluster remove {id}")
+                }
+                // Nobody can be removed without a quorum.
+                (Kind::Away, None) => "; start it".into(),
+                _ => String::new(),
+            };
             changes.push((kind, Some(id), text));
         }
     }

@@ -327,8 +327,8 @@ fn cpu() -> Vec<Series> {
 }
 
 fn lags(status: &Status) -> Vec<Series> {
-    let lag = |(id, index)| Series::new([id], status.last_log.saturating_sub(index) as f64);
-    status.replication.iter().map(|(id, index)| lag((id as &dyn ToString, *index))).collect()
+    let lag = |index: u64| status.last_log.saturating_sub(index) as f64;
+    status.replication.iter().map(|(id, index)| Series::new([id], lag(*index))).collect()
 }
 
 /// Who has never answered is silent since this node started.

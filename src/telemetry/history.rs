@@ -13,10 +13,9 @@ const EVENTS_MAX: usize = 4096;
 pub struct History(Mutex<VecDeque<Event>>);
 
 impl History {
-    /// Keeps one, and forgets the oldest if need be. Times never fall, whatever clocks do.
-    pub fn add(&self, mut event: Event) {
+    /// Keeps one, and forgets the oldest if need be.
+    pub fn add(&self, event: Event) {
         let mut events = self.0.lock();
-        event.time_ms = event.time_ms.max(events.back().map_or(0, |last| last.time_ms));
         if events.len() == EVENTS_MAX {
             events.pop_front();
         }
@@ -104,9 +103,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_oldest_are_forgotten_and_time_does_not_fall() {
+    fn the_oldest_are_forgotten() {
         let history = History::default();
-        for time_ms in (0..5000).chain([7]) {
+        for time_ms in 0..5000 {
             let (kind, text) = (EventKind::Leader, String::new());
             history.add(Event {
                 time_ms,
@@ -116,7 +115,7 @@ mod tests {
                 topology: Some(Topology::default()),
             });
         }
-        assert_eq!(history.begins_ms(), Some(5001 - EVENTS_MAX as u64));
-        assert_eq!(history.events(|event| event.time_ms == 4999).len(), 2);
+        assert_eq!(history.begins_ms(), Some(5000 - EVENTS_MAX as u64));
+        assert_eq!(history.events(|event| event.time_ms == 4999).len(), 1);
     }
 }

@@ -95,7 +95,7 @@ fn big_keys_are_found_untouched_and_leave_the_list_when_they_shrink() {
 
 #[test]
 fn names_of_keys_are_for_who_may_list_them_all() {
-    let cluster = Cluster::start_with(1, &["--set=admin.token=secret"]);
+    let cluster = Cluster::start(1);
     let node = &cluster.nodes[0];
     node.say("SETRANGE private 199999 x");
     let over_http = |authorization: String| {
@@ -105,7 +105,7 @@ fn names_of_keys_are_for_who_may_list_them_all() {
     };
     cluster.wait_for("a hot key", |_| {
         repeat(node, "STRLEN private");
-        over_http("Bearer secret".into()).matches("private").count() == 2
+        node.get("/v1/stats").to_string().matches("private").count() == 2
     });
     for (rules, may) in
         [("%R~* +scan", true), ("~p* +scan", false), ("%W~* +scan", false), ("~*", false)]
