@@ -2,7 +2,7 @@
 
 use super::client::Client;
 use super::failure::Failure;
-use crate::admin::backend::{Action, ClusterView, Done, Health, MemberView, NewMember, Role};
+use crate::admin::backend::{Action, ClusterView, MemberView, NewMember};
 use crate::admin::{Code, Refusal};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
@@ -31,7 +31,8 @@ pub enum Change {
     Promote(Risky),
     /// Make a voter a learner
     Demote(Risky),
-    /// Remove a member for good
+    /// Remove a member for good. Named by its id, it may be gone already; an address at which there is no
+    /// member is an error
     Remove(Risky),
     /// Let a learner take the place of a member
     Replace {
@@ -92,28 +93,6 @@ impl Change {
         trial.dry_run
     }
 
-    /// The answer, if a member that is to go is named by an address that no member has any more. All else that is
-    /// so already the cluster tells itself.
-    pub fn already(&self, client: &Client) -> Result<Option<Done>, Failure> {
-        let (gone, successor) = match self {
-            Self::Remove(old) => (&old.target.member, None),
-            Self::Replace { old, new } => (&old.target.member, Some(id_of(client, new)?)),
-            _ => return Ok(None),
-        };
-        if !gone.contains(':') {
-            return Ok(None);
-        }
-        let view: ClusterView = client.ask(Method::GET, "/v1/cluster", None)?;
-        let mut voters =
-            view.members.iter().filter(|it| matches!(it.role, Role::Leader | Role::Voter));
-        let is_done = view.health != Health::NoQuorum
-            && members_at(&view, gone).is_empty()
-            && successor.is_none_or(|id| voters.any(|it| it.id == id));
-        let others = Vec::from_iter(view.members.iter().map(|it| it.resp.as_str())).join(", ");
-        let message = format!("no member is at {gone}, only at {others}; nothing has changed");
-        Ok(is_done.then_some(Done { message, id: None, index: None }))
-    }
-
     /// Members that are named by address are looked up.
     pub fn action(&self, client: &Client) -> Result<Action, Failure> {
         let id = |member: &str| id_of(client, member);
@@ -166,14 +145,15 @@ fn id_of(client: &Client, member: &str) -> Result<u64, Failure> {
         return Ok(id);
     }
     let view: ClusterView = client.ask(Method::GET, "/v1/cluster", None)?;
+    // A cluster does not remember where removed members were, so this cannot be told from a typing error.
     let why = match members_at(&view, member)[..] {
         [only] => return Ok(only.id),
         [] => format!("no member is at {member}"),
         _ => format!("several members are at {member}"),
     };
-    Err(Refusal::new(Code::NotFound, why)
-        .help("`talus cluster status` shows ids and addresses")
-        .into())
+    let all = Vec::from_iter(view.members.iter().map(|it| format!("{} at {}", it.id, it.resp)));
+    let help = format!("nothing has changed; the members are {}", all.join(", "));
+    Err(Refusal::new(Code::NotFound, why).help(help).into())
 }
 
 /// Those that are at an address for Redis clients or for nodes, under that name or else under another one.

@@ -165,9 +165,6 @@ impl Cluster {
     }
 
     fn change(&self, client: &Client, change: &Change) -> Result<ExitCode, Failure> {
-        if let Some(done) = change.already(client)? {
-            return Ok(self.tell(&done));
-        }
         let action = change.action(client)?;
         if !change.is_dry_run() {
             return self.act(client, request(&action));
@@ -179,12 +176,9 @@ impl Cluster {
     }
 
     fn act(&self, client: &Client, (method, path, body): Request) -> Result<ExitCode, Failure> {
-        Ok(self.tell(&client.ask(method, &path, body)?))
-    }
-
-    fn tell(&self, done: &Done) -> ExitCode {
-        self.print(done, |done| format!("{}\n", done.message));
-        ExitCode::SUCCESS
+        let done: Done = client.ask(method, &path, body)?;
+        self.print(&done, |done| format!("{}\n", done.message));
+        Ok(ExitCode::SUCCESS)
     }
 
     fn print<T: Serialize>(&self, answer: &T, table: fn(&T) -> String) {

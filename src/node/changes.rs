@@ -49,7 +49,10 @@ pub(super) async fn run_here(server: &Arc<Server>, action: &Action) -> Result<Do
     let replica = server.replica.load_full();
     if let Some(id) = already(&replica, action).await {
         let done = done(action, id, &replica);
-        return Ok(Done { message: format!("{}; nothing has changed", done.message), ..done });
+        return Ok(Done {
+            message: format!("{}; nothing has changed", as_it_is(action, id)),
+            ..done
+        });
     }
     let loss = match action.is_forced() {
         true => preflight(server, action).await.ok().and_then(|preflight| preflight.loss),
@@ -86,7 +89,7 @@ pub(super) async fn preflight(server: &Arc<Server>, action: &Action) -> Result<P
     let replica = server.replica.load_full();
     let facts = facts(server).await;
     if let Some(id) = already(&replica, action).await {
-        let message = format!("{}; nothing would change", done(action, id, &replica).message);
+        let message = format!("{}; nothing would change", as_it_is(action, id));
         return Ok(Preflight::of(action, facts, message));
     }
     let (consensus, status) = (&replica.consensus, replica.consensus.status());
@@ -169,6 +172,14 @@ fn concerned_if_done(action: &Action, status: &Status) -> Option<NodeId> {
 fn done(action: &Action, id: NodeId, replica: &Replica) -> Done {
     let index = Some(replica.consensus.status().membership_index);
     Done { message: format!("node {id} {}", outcome(action).0), id: Some(id), index }
+}
+
+/// What is said when nothing is left to do. Whether an id was ever a member's is not known.
+fn as_it_is(action: &Action, id: NodeId) -> String {
+    match action {
+        Action::Remove { .. } => format!("no member has the id {id}: it is removed, or mistyped"),
+        _ => format!("node {id} {}", outcome(action).0),
+    }
 }
 
 /// What is said of the member afterwards, and behind "would".

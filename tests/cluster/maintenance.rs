@@ -29,9 +29,9 @@ fn a_change_can_be_tried_repeated_and_forced() {
     node.expect(&["promote", &alive_id], 0, &["is a voter"]);
     node.expect(&["promote", learner, "--force"], 0, &["forced, although", "does not answer"]);
     node.expect(&["remove", &address.replace("127.0.0.1", "localhost")], 0, &["is removed"]);
-    node.expect(&["remove", learner], 0, &["is removed; nothing has changed"]);
-    node.expect(&["remove", &address], 0, &["no member is at", "nothing has changed"]);
-    node.expect(&["replace", &address, &alive_id], 0, &["nothing has changed"]);
+    node.expect(&["remove", learner], 0, &["or mistyped; nothing has changed"]);
+    node.expect(&["remove", &address], 3, &["no member is at", "nothing has changed"]);
+    node.expect(&["replace", learner, &alive_id], 0, &["nothing has changed"]);
 
     cluster.nodes[dead].kill();
     let node = &cluster.nodes[alive];
