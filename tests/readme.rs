@@ -1,33 +1,42 @@
 //! The commands of README and `docs/`, typed one after the other as a newcomer would.
 //!
-//! They run in a directory and, where the machine allows it, in a network of their own, so that ports
-//! such as 6379 are free. What serves goes on in the background, as if in another terminal.
+//! Each page has a terminal of its own, in an empty directory and, where the machine allows it, with a
+//! network of its own, so that ports such as 6379 are free. A block of code is run unless it names a
+//! language. A command must succeed, unless its comment says what it prints:
+//!
+//! ```text
+//! redis-cli GET greeting    # → hello
+//! talus cluster health      # soon → healthy       (repeated until it does)
+//! ```
+//!
+//! A page that links to README's cluster of three begins with that. One page alone: `PAGE=grow`.
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
-use std::collections::BTreeSet;
 use std::fs::{File, read_dir, read_to_string, write};
 use std::os::unix::process::CommandExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// What is not run here, and why. It must be in README and in the Makefile.
-const NOT_RUN: [(&str, &str); 5] = [
-    ("test", "it runs this test"),
-    ("compat", "it takes minutes, and a part of it is in `make test`"),
-    ("jepsen", "it takes minutes, and is a part of `make test`"),
-    ("jepsen-full", "it takes most of an hour"),
-    ("jepsen-mutants", "it builds the server once more"),
-];
+use pulldown_cmark::{CodeBlockKind, Event, Parser, Tag};
 
-/// Commands that serve until they are stopped.
+/// The heading in README of the cluster that other pages practise with, and the link to it.
+const PRACTICE: (&str, &str) =
+    ("### Start a cluster of three", "README.md#start-a-cluster-of-three");
+
+/// Commands that serve until they are stopped. Without a `&` they go on as if in another terminal.
 const SERVERS: [&str; 4] = ["make run", "talus serve", "talus playground --", "redis-server"];
 
+/// Pages at a time, where each has its own network. Most of their time is waiting.
+const LANES: usize = 3;
+
 /// What the commands mean here: `make` builds nothing, clients fail when the server answers with an
-/// error, and all ends when whoever holds the standard input is gone.
+/// error, and all ends when whoever holds the standard input is gone. Every process inherits the lock on
+/// the lane, so the next page begins when the last of them has ended.
 const TERMINAL: &str = r#"
 set -eu
-exec 3<&0 </dev/null
-{ cat <&3; kill -KILL 0; } >/dev/null 2>&1 &
+exec 3<&0 </dev/null 4>"$LANE"
+{ cat <&3; kill -KILL 0; } >/dev/null 2>&1 & disown
+flock 4
 ip link set lo up || true
 make() { command make -f "$CHECKOUT/Makefile" -o build RELEASE="$RELEASE" "$@"; }
 redis-cli() { command redis-cli -e "$@"; }
@@ -35,7 +44,7 @@ curl() { command curl -f "$@"; }
 servers=0
 serve() {
   local log=server-$((++servers)).log _
-  "$@" >"$log" 2>&1 &
+  "$@" >"$log" 2>&1 & disown
   for _ in $(seq 600); do
     if grep -q -e ready -e Ready "$log"; then return; fi
     kill -0 $! || break
@@ -44,66 +53,106 @@ serve() {
   cat "$log"
   return 1
 }
+prints() {
+  local end=$((SECONDS + $1)) said
+  until said=$(set +v; eval "$3" 2>&1 || true); [[ $said == *"$2"* ]]; do
+    if ((SECONDS >= end)); then echo "$said"; return 1; fi
+    sleep 0.2
+  done
+}
 set -v
 "#;
 
-/// The lines of all code blocks, without their comments.
-fn commands() -> Vec<String> {
-    let docs = BTreeSet::from_iter(read_dir("docs").unwrap().map(|page| page.unwrap().path()));
-    let pages = std::iter::once("README.md".into()).chain(docs);
-    let text: String = pages.map(|page| read_to_string(page).unwrap()).collect();
-    let blocks = text.split("\n```").skip(1).step_by(2);
-    let lines = blocks.flat_map(|block| block.lines().skip(1));
-    lines.map(|line| line.split(" #").next().unwrap().trim_end().to_owned()).collect()
+/// The lines of the blocks of code that name no language.
+fn commands(text: &str) -> Vec<String> {
+    let events = Vec::from_iter(Parser::new(text));
+    let is_run = |event: &Event| matches!(event, Event::Start(Tag::CodeBlock(CodeBlockKind::Fenced(name))) if name.is_empty());
+    let blocks = events.split(is_run).skip(1).flat_map(|after| {
+        after
+            .iter()
+            .map_while(|event| if let Event::Text(text) = event { Some(&**text) } else { None })
+    });
+    String::from_iter(blocks).lines().map(String::from).collect()
 }
 
-/// Starts a program with a network and process ids of its own, if that is possible.
-fn apart(program: &str) -> Command {
-    const OWN: [&str; 5] = ["--map-root-user", "--net", "--pid", "--fork", "--kill-child"];
-    let unshare = |options: &[&str], program: &str| {
-        let mut command = Command::new("unshare");
-        command.args(options).arg(program);
-        command
-    };
-    let works = |options: &&[&str]| unshare(options, "true").status().is_ok_and(|s| s.success());
-    match [&OWN[1..], &OWN].into_iter().find(works) {
-        Some(options) => unshare(options, program),
-        None => Command::new(program),
+/// A line as the terminal gets it.
+fn typed(line: &str) -> String {
+    let (command, comment) = line.split_once(" # ").unwrap_or((line, ""));
+    let quoted = |text: &str| format!("'{}'", text.trim().replace('\'', r"'\''"));
+    let serves = SERVERS.iter().any(|server| command.starts_with(server));
+    match comment.split_once("→ ") {
+        Some(("", text)) => format!("prints 0 {} {}\n", quoted(text), quoted(command)),
+        Some(("soon ", text)) => format!("prints 90 {} {}\n", quoted(text), quoted(command)),
+        Some(_) => panic!("neither `# →` nor `# soon →`: {line}"),
+        None if serves && !command.trim_end().ends_with('&') => format!("serve {command}\n"),
+        None => format!("{command}\n"),
     }
+}
+
+fn script(page: &Path) -> String {
+    let (text, readme) = (read_to_string(page).unwrap(), read_to_string("README.md").unwrap());
+    let practice = readme.split_once(PRACTICE.0).unwrap().1.split("\n##").next().unwrap();
+    let before = if text.contains(PRACTICE.1) { commands(practice) } else { Vec::new() };
+    before.iter().chain(&commands(&text)).map(|line| typed(line)).collect()
+}
+
+/// The options with which `unshare` gives a program a network and process ids of its own, if it can.
+fn apart() -> Option<&'static [&'static str]> {
+    const OWN: &[&str] = &["--map-root-user", "--net", "--pid", "--fork", "--kill-child"];
+    let tried = |options: &[&str]| Command::new("unshare").args(options).arg("true").status();
+    [&OWN[1..], OWN].into_iter().find(|options| tried(options).is_ok_and(|it| it.success()))
+}
+
+fn pages() -> Vec<PathBuf> {
+    let docs = read_dir("docs").unwrap().map(|page| page.unwrap().path());
+    let mut pages = Vec::from_iter(docs.chain(["README.md".into()]));
+    if let Ok(name) = std::env::var("PAGE") {
+        pages.retain(|page| page.file_stem().unwrap() == name.as_str());
+    }
+    pages.sort();
+    pages
 }
 
 #[test]
-fn what_readme_says_works() {
-    let makefile = read_to_string("Makefile").unwrap();
-    let mut commands = commands();
-    for (target, why) in NOT_RUN {
-        let place = commands.iter().position(|line| *line == format!("make {target}"));
-        commands.remove(place.unwrap_or_else(|| panic!("not in README: {target} ({why})")));
-        assert!(makefile.contains(&format!("\n{target}:")), "no target {target}");
-    }
-    assert!(commands.len() > 8, "README has hardly any commands: {commands:?}");
-    let serves = |line: &String| SERVERS.iter().any(|server| line.starts_with(server));
-    let typed = commands.iter().map(|line| match serves(line) {
-        true => format!("serve {line}\n"),
-        false => format!("{line}\n"),
+fn what_the_pages_say_works() {
+    assert!(script("README.md".as_ref()).matches("prints").count() > 8, "README checks little");
+    let (pages, apart, locks) = (pages(), apart(), tempfile::tempdir().unwrap());
+    let lanes = if apart.is_some() { LANES } else { 1 };
+    let failures = std::thread::scope(|scope| {
+        let runs = Vec::from_iter(pages.iter().enumerate().map(|(at, page)| {
+            let lane = locks.path().join((at % lanes).to_string());
+            scope.spawn(move || run(page, apart, &lane))
+        }));
+        String::from_iter(runs.into_iter().filter_map(|run| run.join().unwrap().err()))
     });
-    let script = TERMINAL.to_owned() + &typed.collect::<String>();
-    let (is_right, output) = run(&script);
-    assert!(is_right, "{output}\n(`make setup-test` installs what is missing)");
+    assert!(failures.is_empty(), "{failures}(`make setup-test` installs what is missing)");
 }
 
-/// Runs a script in an empty directory. Returns whether it succeeded, and what it said.
-fn run(script: &str) -> (bool, String) {
+#[test]
+fn the_targets_that_are_named_exist() {
+    let makefile = read_to_string("Makefile").unwrap();
+    let text = String::from_iter(pages().iter().map(|page| read_to_string(page).unwrap()));
+    for named in text.split("`make ").skip(1).chain(
+        text.split("```").skip(1).step_by(2).flat_map(|block| block.split("\nmake ").skip(1)),
+    ) {
+        let target = named.split([' ', '`', '\n']).next().unwrap();
+        assert!(makefile.contains(&format!("\n{target}:")), "no target {target}");
+    }
+}
+
+/// Runs the commands of a page in an empty directory. If one fails, returns all that was said.
+fn run(page: &Path, apart: Option<&[&str]>, lane: &Path) -> Result<(), String> {
     let dir = tempfile::tempdir().unwrap();
     let at = |name: &str| dir.path().join(name);
-    write(at("script"), script).unwrap();
+    write(at("script"), TERMINAL.to_owned() + &script(page)).unwrap();
     let output = File::create(at("output")).unwrap();
     let release = Path::new(env!("CARGO_BIN_EXE_talus")).parent().unwrap();
     let path = format!("{}:{}", release.display(), std::env::var("PATH").unwrap());
-    let mut terminal = apart("bash")
-        .arg(at("script"))
+    let mut terminal = Command::new(if apart.is_some() { "unshare" } else { "env" })
+        .args(apart.unwrap_or_default())
+        .args(["bash", "script"])
         .current_dir(dir.path())
-        .envs([("HOME", dir.path()), ("TMPDIR", dir.path()), ("RELEASE", release)])
+        .envs([("HOME", dir.path()), ("TMPDIR", dir.path()), ("RELEASE", release), ("LANE", lane)])
         .env("PATH", path)
         .env("CHECKOUT", std::env::current_dir().unwrap())
         .env_remove("MAKEFLAGS")
@@ -116,5 +165,6 @@ fn run(script: &str) -> (bool, String) {
     let held = terminal.stdin.take();
     let status = terminal.wait().unwrap();
     drop(held);
-    (status.success(), read_to_string(at("output")).unwrap())
+    let said = || format!("--- {}\n{}\n", page.display(), read_to_string(at("output")).unwrap());
+    if status.success() { Ok(()) } else { Err(said()) }
 }

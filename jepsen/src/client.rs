@@ -1,6 +1,6 @@
 //! A client of Redis's protocol that hides nothing: one attempt, one connection, no redirect.
 //!
-//! What a failure means is decided here and nowhere else, by the table in `docs/clients.md`: an error
+//! What a failure means is decided here and nowhere else, by the rule of `docs/errors.md`: an error
 //! reply is a definite no, except `-UNCERTAIN`; silence after a write was sent proves nothing. Silence
 //! after something that writes nothing is harmless, so callers say which of the two they do.
 //!

@@ -234,7 +234,7 @@ settings! {
         /// made them, in Redis's letters: `KEA` is nearly all, empty is none.
         keyspace_events: EventClasses = "" .redis("notify-keyspace-events").live();
         /// The read level of a new connection: linearizable, lease, session, `bounded MILLISECONDS` or
-        /// stale. Any but the first gives something up for speed; README says what.
+        /// stale. Any but the first gives something up for speed; /docs/clients.html says what.
         read_consistency: Consistency = "linearizable" .live();
         /// Databases for SELECT. Equal on all nodes.
         databases: u32 = "16" .redis("databases").within(1, 16384);
