@@ -42,7 +42,7 @@ REDIS_TESTS := $(CACHE)/redis-tests
 COMPAT := tests/compatibility/run.py --talus $(RELEASE)/talus --tests $(REDIS_TESTS)
 ARGS ?=
 
-.PHONY: run build dist test quick differential compat lint audit doc jepsen jepsen-full jepsen-mutants simulate bench fix
+.PHONY: run build dist test quick differential compat lint audit doc docs jepsen jepsen-full jepsen-mutants simulate bench fix
 .PHONY: upgrade relatives setup setup-test setup-compat setup-node setup-clients setup-jepsen setup-jepsen-full setup-bench
 
 run: build
@@ -126,6 +126,11 @@ audit: $(DENY)
 
 doc: setup
 	RUSTDOCFLAGS="-D warnings" cargo doc $(CARGO_FLAGS) --no-deps --quiet
+
+# The book that every node serves at /docs/, as files. Elsewhere: make docs BOOK=DIR
+BOOK ?= $(CACHE)/book
+docs: build
+	$(RELEASE)/talus docs $(BOOK)
 
 # Real clusters, faults, checkers: jepsen/README.md. ARGS="--seed 7" repeats a suite.
 jepsen: build setup-jepsen

@@ -8,6 +8,7 @@
 
 pub mod admin;
 pub mod backup;
+pub mod book;
 pub mod cli;
 pub mod clients;
 pub mod clock;

@@ -82,9 +82,10 @@ fn commands_know_neither_network_nor_clock() {
 }
 
 /// What `src/` consists of: each knows some of those after it, and none before.
-const ROOMS: [&str; 21] = [
+const ROOMS: [&str; 22] = [
     "node",
     "cli",
+    "book",
     "admin",
     "server",
     "session",

@@ -7,8 +7,8 @@
 //! * A request is bounded in size and time, connections in number and silence.
 //! * What is refused says why, and what to do instead, as JSON.
 //! * Nothing changes for a web page of another origin.
-//! * Without the token or a user, only health, the description and the files of the console are told;
-//!   all else only on this machine, and only while there is no token.
+//! * Without the token or a user, only health, the description, the book and the files of the console are
+//!   told; all else only on this machine, and only while there is no token.
 //! * Every change that is asked for is in the audit log.
 
 pub mod alerts;
@@ -90,17 +90,19 @@ pub fn router(backend: Arc<dyn AdminBackend>, limits: &Limits) -> Router {
 }
 
 /// Serves HTTP on `listener`, over `tls` if given, until `stop` is ready and requests in progress are
-/// answered.
+/// answered. `pages` are served beside the interface, and pass none of its gates.
 pub async fn serve(
     listener: TcpListener,
     tls: Option<Arc<Tls>>,
     backend: Arc<dyn AdminBackend>,
+    pages: Router,
     limits: Limits,
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> io::Result<()> {
     const GRACE: Duration = Duration::from_secs(15);
     let idle_max = limits.request_timeout + GRACE;
-    let router = router(backend, &limits).into_make_service_with_connect_info::<Peer>();
+    let router =
+        router(backend, &limits).merge(pages).into_make_service_with_connect_info::<Peer>();
     let listener = Limited::new(listener, tls, limits.connections_max, idle_max)?;
     axum::serve(listener, router).with_graceful_shutdown(stop).await
 }

@@ -20,52 +20,62 @@ pub struct Refusal {
     pub help: Option<String>,
 }
 
-/// The kinds of refusals.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum Code {
-    /// The request cannot be understood.
-    BadRequest,
-    /// The token, or the password of a user, is missing or wrong.
-    Unauthorized,
-    /// This user, or a web page of another origin, may not do this.
-    Forbidden,
-    /// There is no such member or path.
-    NotFound,
-    /// It would break something that works.
-    WouldBreak,
-    /// Another change is in progress, or a member is not fit for this one.
-    Conflict,
-    /// It must be asked of the leader, and could not be passed on.
-    NotLeader,
-    /// There is no leader.
-    NoLeader,
-    /// The node that is asked is no member any more.
-    Removed,
-    /// The changes that are asked for are not kept.
-    NotKept,
-    /// It took too long; it may still happen.
-    Timeout,
-    /// The node cannot do it.
-    Fault,
+/// A row is what a code means, its name, its status, and what to do about it.
+macro_rules! codes {
+    ($(#[doc = $meaning:literal] $name:ident, $status:ident, $advice:literal;)*) => {
+        /// The kinds of refusals.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+        #[serde(rename_all = "snake_case")]
+        pub enum Code {
+            $(#[doc = $meaning] $name,)*
+        }
+
+        impl Code {
+            /// Every one.
+            pub const ALL: &[Code] = &[$(Code::$name),*];
+
+            /// The status that goes with it.
+            pub fn status(self) -> StatusCode {
+                match self {
+                    $(Code::$name => StatusCode::$status,)*
+                }
+            }
+
+            /// For the book: what it means, and what to do.
+            pub fn explained(self) -> (&'static str, &'static str) {
+                match self {
+                    $(Code::$name => ($meaning, $advice),)*
+                }
+            }
+        }
+    };
 }
 
-impl Code {
-    /// The status that goes with it.
-    pub fn status(self) -> StatusCode {
-        match self {
-            Code::BadRequest => StatusCode::BAD_REQUEST,
-            Code::Unauthorized => StatusCode::UNAUTHORIZED,
-            Code::Forbidden => StatusCode::FORBIDDEN,
-            Code::NotFound => StatusCode::NOT_FOUND,
-            Code::WouldBreak | Code::Conflict => StatusCode::CONFLICT,
-            Code::NotLeader => StatusCode::MISDIRECTED_REQUEST,
-            Code::Removed | Code::NotKept => StatusCode::GONE,
-            Code::NoLeader => StatusCode::SERVICE_UNAVAILABLE,
-            Code::Timeout => StatusCode::GATEWAY_TIMEOUT,
-            Code::Fault => StatusCode::INTERNAL_SERVER_ERROR,
-        }
-    }
+codes! {
+    /// The request cannot be understood.
+    BadRequest, BAD_REQUEST, "Nothing was done. `/api/openapi.json` describes every request.";
+    /// The token, or the password of a user, is missing or wrong.
+    Unauthorized, UNAUTHORIZED, "Nothing was done. Send `admin.token`, or a user and password.";
+    /// This user, or a web page of another origin, may not do this.
+    Forbidden, FORBIDDEN, "Nothing was done. Ask as a user who has [the right](security.md#who-is-let-in).";
+    /// There is no such member or path.
+    NotFound, NOT_FOUND, "Nothing was done. `talus cluster status` lists the members.";
+    /// It would break something that works.
+    WouldBreak, CONFLICT, "Nothing was done. Mend what the message names, and ask again.";
+    /// Another change is in progress, or a member is not fit for this one.
+    Conflict, CONFLICT, "Wait, or mend what the message names; then ask again.";
+    /// It must be asked of the leader, and could not be passed on.
+    NotLeader, MISDIRECTED_REQUEST, "Ask again. A change may have begun, and is then finished.";
+    /// There is no leader, or it does not answer.
+    NoLeader, SERVICE_UNAVAILABLE, "A change may have reached it before. Look at the state, and ask again.";
+    /// The node that is asked is no member any more.
+    Removed, GONE, "Nothing was done. Ask another node.";
+    /// The changes that are asked for are not kept.
+    NotKept, GONE, "Do as for `-NOTKEPT`.";
+    /// It took too long; it may still happen.
+    Timeout, GATEWAY_TIMEOUT, "Look at the state, and ask again.";
+    /// The node cannot do it.
+    Fault, INTERNAL_SERVER_ERROR, "A part may have been done. The message and the node's log say why.";
 }
 
 impl fmt::Display for Refusal {

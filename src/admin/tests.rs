@@ -200,7 +200,7 @@ impl Server {
         let address = listener.local_addr().expect("it is bound");
         let backend = Arc::new(backend);
         let never = futures::future::pending();
-        tokio::spawn(serve(listener, None, backend.clone(), limits(token), never));
+        tokio::spawn(serve(listener, None, backend.clone(), Router::new(), limits(token), never));
         Server { backend, address }
     }
 

@@ -10,6 +10,7 @@ mod change;
 mod client;
 mod cluster;
 mod configuration;
+mod docs;
 mod doctor;
 mod export;
 mod failure;
@@ -88,12 +89,19 @@ enum Verb {
     /// Leave the cluster if this pod of Kubernetes is stopped because its StatefulSet shrinks
     #[command(hide = true)]
     PreStop(pod::PreStop),
+    /// Write the documentation to a directory, as HTML; every node serves it at /docs/, too
+    Docs(docs::Docs),
     /// Print the version
     Version {
         /// As JSON
         #[arg(long)]
         json: bool,
     },
+}
+
+/// All subcommands and options.
+pub fn command() -> clap::Command {
+    Cli::command()
 }
 
 /// Does what this process's arguments ask for; `node` runs a node.
@@ -133,6 +141,7 @@ impl Verb {
                 .map(|()| ExitCode::SUCCESS)
                 .map_err(|error| Failure::new(format!("{}: {error}", dir.display()))),
             Verb::PreStop(pod) => pod.run().map(|()| ExitCode::SUCCESS),
+            Verb::Docs(docs) => docs.run().map(|()| ExitCode::SUCCESS),
             Verb::Version { json } => {
                 say(version(json) + "\n");
                 Ok(ExitCode::SUCCESS)

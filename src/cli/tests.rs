@@ -265,7 +265,14 @@ fn node(fake: Fake, token: &str) -> (tokio::runtime::Runtime, String, Arc<Fake>)
     let url = listener.local_addr().expect("it is bound").to_string();
     let fake = Arc::new(fake);
     let never = futures::future::pending();
-    runtime.spawn(serve_http(listener, None, fake.clone(), limits(token), never));
+    runtime.spawn(serve_http(
+        listener,
+        None,
+        fake.clone(),
+        axum::Router::new(),
+        limits(token),
+        never,
+    ));
     (runtime, url, fake)
 }
 

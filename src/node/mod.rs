@@ -212,7 +212,8 @@ async fn serve_http(
     let stop = async move {
         let _ = stopped.wait_for(|stop| *stop).await;
     };
-    if let Err(error) = crate::admin::serve(listener, tls, backend, limits, stop).await {
+    let book = crate::book::routes(crate::cli::command);
+    if let Err(error) = crate::admin::serve(listener, tls, backend, book, limits, stop).await {
         tracing::error!(%error, "HTTP is no longer served");
     }
 }
