@@ -95,7 +95,9 @@ impl Client {
                 Ok(answer) => return answer,
                 // Only who was never reached may be followed by another: the request must not
                 // be carried out twice.
-                Err(error) if is_unreached(&error) => failure = unreachable(url, &error),
+                Err(error) if is_unreached(&error) => {
+                    failure = unreachable(&self.urls.join(" or "), &error);
+                }
                 Err(error) => return Err(unreachable(url, &error)),
             }
         }

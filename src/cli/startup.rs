@@ -126,8 +126,11 @@ impl Started {
                 "  http      {url:<28} health /health/ready · metrics /metrics · API /api/openapi.json\n"
             );
         }
-        let voters =
-            if self.voters == 1 { "1 voter".into() } else { format!("{} voters", self.voters) };
+        let voters = match self.voters {
+            0 => "joining".into(),
+            1 => "1 voter".into(),
+            voters => format!("{voters} voters"),
+        };
         let raft = format!("{}, term {}, {voters}", self.role, self.term);
         text +=
             &format!("  raft      {raft:<28} data {}{}\n", self.data_dir.display(), self.free());

@@ -259,8 +259,10 @@ impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         let failure = Failure::new(error.to_string());
         match error {
-            Error::OutOfReach(_) | Error::Damaged { .. } => failure
-                .help("`talus backup list` shows what there is; choose by --backup and --to-index"),
+            Error::OutOfReach(_) | Error::Damaged { .. } => failure.help(
+                "`talus backup list` shows what there is; choose by --backup and --to-index. The \
+                 last ten seconds may not be archived yet",
+            ),
             _ => failure,
         }
     }
