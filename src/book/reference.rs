@@ -132,7 +132,7 @@ fn option(arg: &Arg) -> String {
         default.map(|default| format!("default `{}`", default.display())),
         arg.get_env().map(|variable| format!("variable `{}`", variable.display())),
     ]);
-    format!("- `{}` {facts}\n", name.join(" "))
+    format!("- `{}` {facts}\n", name.join(if arg.is_require_equals_set() { "=" } else { " " }))
 }
 
 /// Those of some facts that there are.
