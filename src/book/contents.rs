@@ -33,6 +33,7 @@ const README: Source =
 pub const PARTS: &[(&str, &[Source])] = &[
     ("Begin", &[
         README,
+        page!("install"),
         page!("start"),
         page!("security"),
         page!("migrate"),
