@@ -130,13 +130,16 @@ fn what_the_pages_say_works() {
 
 #[test]
 fn the_targets_that_are_named_exist() {
-    let makefile = read_to_string("Makefile").unwrap();
+    let makefiles = ["Makefile", "conf/package/packages.mk"].map(|it| read_to_string(it).unwrap());
+    let makefiles = makefiles.concat();
+    let rules = makefiles.lines().filter(|line| !line.starts_with(['#', '\t']));
+    let targets = Vec::from_iter(rules.filter_map(|line| Some(line.split_once(':')?.0)));
+    let targets = Vec::from_iter(targets.iter().flat_map(|names| names.split(' ')));
     let text = String::from_iter(pages().iter().map(|page| read_to_string(page).unwrap()));
-    for named in text.split("`make ").skip(1).chain(
-        text.split("```").skip(1).step_by(2).flat_map(|block| block.split("\nmake ").skip(1)),
-    ) {
+    let in_blocks = text.split("```").skip(1).step_by(2).flat_map(|it| it.split("\nmake ").skip(1));
+    for named in text.split("`make ").skip(1).chain(in_blocks) {
         let target = named.split([' ', '`', '\n']).next().unwrap();
-        assert!(makefile.contains(&format!("\n{target}:")), "no target {target}");
+        assert!(targets.contains(&target), "no target {target}");
     }
 }
 

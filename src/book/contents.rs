@@ -39,6 +39,7 @@ pub const PARTS: &[(&str, &[Source])] = &[
         page!("migrate"),
     ]),
     ("Run", &[
+        page!("console"),
         page!("monitoring"),
         page!("grow"),
         page!("upgrade"),

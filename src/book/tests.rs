@@ -105,7 +105,8 @@ fn the_reference_has_what_the_tables_say() {
 /// Errors are made where they arise, so their kinds are looked for in the source.
 #[test]
 fn every_kind_of_error_is_explained() {
-    const NEVER_SENT: [&str; 2] = ["ASK", "MASTERDOWN"];
+    // Two are never sent, and the others follow an `ERR`.
+    const NO_KINDS: [&str; 5] = ["ASK", "MASTERDOWN", "CLIENT", "OPTIN", "PREFIX"];
     let mut sources = files_below(Path::new("src"));
     sources.retain(|path| !path.starts_with("src/book") && path.extension() == Some("rs".as_ref()));
     sources.push("resp/src/error.rs".into());
@@ -115,7 +116,7 @@ fn every_kind_of_error_is_explained() {
     let texts = ["refuse(\"", "Raw(\"", "#[error(\""].map(|it| source.split(it).skip(1));
     let words = texts.into_iter().flatten().filter_map(|text| text.split([' ', '"']).next());
     let is_kind = |word: &&str| word.len() > 2 && word.chars().all(|it| it.is_ascii_uppercase());
-    let sent = BTreeSet::from_iter(words.filter(is_kind).filter(|it| !NEVER_SENT.contains(it)));
+    let sent = BTreeSet::from_iter(words.filter(is_kind).filter(|it| !NO_KINDS.contains(it)));
     let told = BTreeSet::from_iter(OF_THE_CLUSTER.iter().chain(OF_THE_REQUEST).map(|it| it.code));
     assert_eq!(Vec::from_iter(sent.difference(&told)), [&""; 0], "add to src/book/errors.rs");
     for code in told {
