@@ -147,10 +147,9 @@ fn as_sets(msetex: &[Bytes]) -> Option<Vec<Request>> {
     let count = usize::try_from(number::parse_u64(msetex.get(1)?)?).ok()?;
     let (pairs, options) = msetex[2..].split_at_checked(count.checked_mul(2)?)?;
     let options = Vec::from_iter(options.iter().filter(|it| !is_among(it, &["nx", "xx"])).cloned());
-    // Each is repeated for every key: KEEPTTL, or a deadline.
-    let is_short = options.len() <= 2;
-    is_short
-        .then(|| pairs.chunks(2).map(|pair| [&request!["SET"], pair, &options].concat()).collect())
+    let set = |pair: &[Bytes]| [&["SET".into()], pair, &options].concat();
+    // They are repeated for every key: KEEPTTL, or a deadline.
+    (options.len() <= 2).then(|| pairs.chunks(2).map(set).collect())
 }
 
 /// The name of a request and its first argument, which is a key more often than not.
