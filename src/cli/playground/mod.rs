@@ -92,7 +92,7 @@ impl Playground {
         let mut text = format!("\n  {head:<56} ready in {:.1} s\n", took.as_secs_f64());
         for number in 1..=self.nodes {
             let (resp, http) = (layout.resp(number), layout.http(number));
-            text += &format!("  node {number}    redis://{resp:<20} http://{http}/\n");
+            text += &format!("  node      redis://{resp:<20} http://{http}/\n");
         }
         let stays = if self.keep.is_some() { "kept" } else { "removed at the end" };
         let port = self.base_port;
@@ -200,11 +200,11 @@ impl Game {
         let address = nodes.layout.resp(number);
         let leads =
             view.members.iter().any(|member| member.resp == address && member.role == Role::Leader);
-        println!("  killed node {number}{}", if leads { ", the leader" } else { "" });
+        println!("  killed the node at {address}{}", if leads { ", the leader" } else { "" });
         nodes.kill(number).await;
         sleep(Duration::from_secs(1)).await;
         nodes.start(number)?;
-        println!("  restarted node {number}");
+        println!("  restarted it");
         self.next = Instant::now() + period;
         Ok(())
     }
