@@ -1,6 +1,7 @@
 # `make run` and `make test` install what a fresh Debian 12 lacks; there is no third step.
 
-# Outside the checkout, so that a fresh clone does not compile RocksDB again (36 CPU-minutes).
+CHECKOUT := $(dir $(abspath $(lastword $(MAKEFILE_LIST))))
+# Outside the checkout, so that a fresh clone does not compile RocksDB again.
 CACHE  := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/talus
 VALKEY_VERSION := 9.1.0
 VALKEY := $(CACHE)/valkey-$(VALKEY_VERSION)/bin/valkey-server
@@ -10,7 +11,7 @@ RCLONE := $(CACHE)/rclone-$(RCLONE_VERSION)/bin/rclone
 DENY_VERSION := 0.19.0
 DENY := $(CACHE)/cargo-deny-$(DENY_VERSION)/bin/cargo-deny
 export CARGO_TARGET_DIR ?= $(CACHE)/target
-export PATH := $(CURDIR)/.cargo/unity:$(PATH)
+export PATH := $(CHECKOUT).cargo/unity:$(PATH)
 export TALUS_VALKEY ?= $(VALKEY)
 export TALUS_RCLONE ?= $(RCLONE)
 
@@ -234,4 +235,4 @@ setup-jepsen-full:
 setup-bench: setup
 	$(call install,$(BENCH_PACKAGES))
 
-include conf/package/packages.mk
+include $(CHECKOUT)conf/package/packages.mk

@@ -38,7 +38,7 @@ exec 3<&0 </dev/null 4>"$LANE"
 { cat <&3; kill -KILL 0; } >/dev/null 2>&1 & disown
 flock 4
 ip link set lo up || true
-make() { command make -f "$CHECKOUT/Makefile" -I "$CHECKOUT" -o build RELEASE="$RELEASE" "$@"; }
+make() { command make -f "$CHECKOUT/Makefile" -o build RELEASE="$RELEASE" "$@"; }
 redis-cli() { command redis-cli -e "$@"; }
 curl() { command curl -f "$@"; }
 servers=0

@@ -30,7 +30,7 @@ arm64: setup
 	  cargo build --locked --release --bin talus --target $(ARM64)
 
 # All that is published, in a directory of its own.
-VERSION := $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
+VERSION := $(shell sed -n 's/^version = "\(.*\)"/\1/p' $(CHECKOUT)Cargo.toml)
 RELEASED := $(OUT)/talus-$(VERSION)
 release: $(if $(BUILDS),dist arm64)
 	rm -rf $(RELEASED)
