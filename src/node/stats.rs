@@ -51,8 +51,8 @@ async fn may_list_keys(server: &Server, reader: &Reader) -> bool {
         }
         Reader::User(login) => {
             let (words, request) = ([&login.user[..], &login.password], ["INFO".into()]);
-            server.vouch(login.address, words, &request, false).await.is_ok()
-                && server.users().get(&login.user).is_some_and(|user| user.may_list_keys())
+            let user = server.vouch(login.address, words, &request, false).await;
+            user.is_ok_and(|user| user.may_list_keys())
         }
     }
 }
