@@ -112,7 +112,8 @@ fn arrows_between_the_parts_of_the_server_run_down() {
     for (at, room) in ROOMS.iter().enumerate() {
         let own = [root().join("src").join(room).with_extension("rs")];
         let files = files_below_if_any(&format!("src/{room}")).into_iter().chain(own);
-        for path in files.filter(|path| path.exists()) {
+        // The book is given the command line from above, and its links are tested with the real one.
+        for path in files.filter(|path| path.exists() && !path.ends_with("book/tests.rs")) {
             let text = std::fs::read_to_string(&path).unwrap();
             let above =
                 ROOMS[..at].iter().find(|above| text.contains(&format!("crate::{above}::")));
