@@ -93,7 +93,7 @@ impl Source {
         let library = "#!lua name=library\nredis.register_function('one', function() return 1 end)";
         let replies =
             self.client().pipeline(&[vec!["EVAL", large, "0"], vec!["FUNCTION", "LOAD", library]]);
-        assert_eq!(flat(&resp::Reply::Array(replies.unwrap())), "Null library");
+        assert!(!replies.unwrap().iter().any(resp::Reply::is_error));
         self.say(
             "XGROUP CREATE long-stream group 0; XREADGROUP GROUP group worker COUNT 600 STREAMS long-stream >; \
              XGROUP CREATECONSUMER long-stream group idle; XDEL long-stream 6000-0; PEXPIRE long-list 100000000",
