@@ -49,6 +49,8 @@ fn kvrocks_is_scanned() {
         let (source, cluster) = (Source::start(&program, "--dir ."), Cluster::start(1));
         source.fill();
         source.say("JSON.SET document $ {\"a\":[1]}; SETBIT bits 5000000 1");
+        // Without DUMP, a pending entry that was deleted does not arrive.
+        source.say("XACK stream group 1-1");
         let left_out = ["left out: 1", "visitors"];
         expect(&cluster.nodes[0], &format!("import scan {}", source.url()), 2, &left_out);
         source.say("DEL visitors");
