@@ -3,20 +3,21 @@
 /// The Jones polynomial, bits reflected, as Redis has it.
 const POLYNOMIAL: u64 = 0x95ac_9329_ac4b_c9b5;
 
-const TABLE: [u64; 256] = {
-    let mut table = [0; 256];
+/// What a byte adds to the checksum when 0 to 7 others follow it: Kounavis and Berry's slicing-by-8.
+static TABLES: [[u64; 256]; 8] = {
+    let mut tables = [[0; 256]; 8];
     let mut byte = 0;
     while byte < 256 {
         let mut remainder = byte as u64;
         let mut bit = 0;
-        while bit < 8 {
+        while bit < 64 {
             remainder = (remainder >> 1) ^ (POLYNOMIAL * (remainder & 1));
+            tables[bit / 8][byte] = remainder;
             bit += 1;
         }
-        table[byte] = remainder;
         byte += 1;
     }
-    table
+    tables
 };
 
 pub fn crc64(bytes: &[u8]) -> u64 {
@@ -25,7 +26,12 @@ pub fn crc64(bytes: &[u8]) -> u64 {
 
 /// The checksum after more bytes.
 pub fn update(crc: u64, bytes: &[u8]) -> u64 {
-    bytes.iter().fold(crc, |crc, byte| TABLE[usize::from(crc as u8 ^ byte)] ^ (crc >> 8))
+    let (words, rest) = bytes.as_chunks();
+    let crc = words.iter().fold(crc, |crc, word| {
+        let bytes = (crc ^ u64::from_le_bytes(*word)).to_be_bytes();
+        TABLES.iter().zip(bytes).fold(0, |crc, (table, byte)| crc ^ table[usize::from(byte)])
+    });
+    rest.iter().fold(crc, |crc, byte| TABLES[0][usize::from(crc as u8 ^ byte)] ^ (crc >> 8))
 }
 
 #[cfg(test)]
