@@ -134,7 +134,7 @@ impl Import {
             None => Ok(Destination::Cluster(self.remote.endpoint()?, self.on_conflict)),
             Some(dir) => {
                 let seed = Seed::begin(dir).map_err(data_failure)?;
-                Ok(Destination::Seed(Local::create(&seed.store_dir())?, seed))
+                Ok(Destination::Seed(Local::create_for_loading(&seed.store_dir())?, seed))
             }
         }
     }

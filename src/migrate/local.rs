@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use resp::{Protocol, Reply, ReplyDecoder, Request};
-use storage::{Options, Shared, Store, Txn};
+use storage::{Options, PREFETCHED_MAX, Shared, Store, Txn};
 
 use super::requests::{self, BATCH_WEIGHT, InPlace};
 use super::server::Server;
@@ -34,9 +34,17 @@ pub struct Local {
 }
 
 impl Local {
-    /// Makes an empty one in a directory.
+    /// Makes an empty one in a directory, for any requests.
     pub fn create(dir: &Path) -> io::Result<Self> {
-        let store = Store::open(dir, &Options::default(), &Shared::new(MEMORY_BYTES));
+        Self::begin(Store::open(dir, &Options::default(), &Shared::new(MEMORY_BYTES)))
+    }
+
+    /// The same for keys that are written once, and not read.
+    pub fn create_for_loading(dir: &Path) -> io::Result<Self> {
+        Self::begin(Store::open_for_loading(dir))
+    }
+
+    fn begin(store: storage::Result<Arc<Store>>) -> io::Result<Self> {
         let mut local = Self::of(store.map_err(io::Error::other)?);
         local.apply().map(|()| local)
     }
@@ -50,9 +58,9 @@ impl Local {
         Self::of(Arc::clone(&self.store))
     }
 
-    /// Brings all that was flushed to the disk.
+    /// Brings all that was flushed to the disk, in files that a node may use as they are.
     pub fn close(self) -> io::Result<()> {
-        self.store.close().map_err(io::Error::other)
+        self.store.end_loading().map_err(io::Error::other)
     }
 
     /// Applies a request, now or with those that follow.
@@ -75,6 +83,10 @@ impl Local {
                 && let Some((db, request)) = batch.next()
             {
                 spent += run(&mut txn, db, &request)?;
+                if batch.len().is_multiple_of(PREFETCHED_MAX) {
+                    let next = batch.as_slice().iter().take(PREFETCHED_MAX);
+                    txn.view().prefetch(next.filter_map(|(_, it)| commands::likely_key(it)));
+                }
             }
             self.store.commit(txn, raft::detached_record(INDEX)).map_err(io::Error::other)?;
             if batch.len() == 0 {

@@ -47,6 +47,7 @@ mod header;
 mod keys;
 mod layout;
 mod limits;
+mod load;
 mod options;
 mod ordered;
 mod overlay;

@@ -11,7 +11,7 @@ use crate::ahead::Readers;
 use crate::cache::Cache;
 use crate::usage::UsageTable;
 
-const MIB: usize = 1 << 20;
+pub(crate) const MIB: usize = 1 << 20;
 /// Memtables beyond this only make their own lookups, and a restart, slower.
 const MEMTABLE_BYTES_MAX: usize = 256 * MIB;
 /// A drain of more than this gains nothing; what is not drained has to be applied again after a
@@ -49,6 +49,10 @@ pub struct Options {
     pub background: bool,
     /// Size of one memtable.
     pub memtable_bytes: usize,
+    /// So many flushed files pile up before they are merged. A lookup may have to ask each of them.
+    pub overlapping_files_max: usize,
+    /// Among how many threads that is divided.
+    pub threads_per_compaction: usize,
 }
 
 impl Default for Options {
@@ -60,6 +64,8 @@ impl Default for Options {
             drain_after: Duration::from_secs(5),
             background: true,
             memtable_bytes: 32 * MIB,
+            overlapping_files_max: 4,
+            threads_per_compaction: 1,
         }
     }
 }
@@ -110,7 +116,10 @@ impl Budget {
 impl Shared {
     /// Divides the memory that the stores of this node may take.
     pub fn new(memory_bytes: usize) -> Self {
-        let budget = Budget::divide(memory_bytes);
+        Self::of(Budget::divide(memory_bytes))
+    }
+
+    pub(crate) fn of(budget: Budget) -> Self {
         Self {
             rows: Arc::new(Cache::new(budget.rows)),
             blocks: BlockCache::new_hyper_clock_cache(budget.blocks, 0),

@@ -34,6 +34,10 @@ use crate::row::Column;
 /// RocksDB's own column family, which has to exist; it stays empty.
 const DEFAULT: &str = "default";
 
+/// When any snapshot ends, RocksDB writes anew the lowest files that no compaction has written, for the sake of deletions
+/// that it may drop then. Backups would store them twice, so they are left alone for a day.
+const LOWEST_FILES_REST_S: u32 = 24 * 60 * 60;
+
 impl Column {
     const fn name(self) -> &'static str {
         match self {
@@ -271,6 +275,15 @@ impl Rocks {
         failures() == before
     }
 
+    /// Merges the files of each column family into its last level.
+    pub fn merge_files(&self) {
+        let mut options = CompactOptions::default();
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::Skip);
+        for name in FAMILIES {
+            self.db.compact_range_cf_opt(self.named(name), None::<&[u8]>, None::<&[u8]>, &options);
+        }
+    }
+
     /// Has RocksDB begin no compactions by itself, or do so again. Without them it slows no writes down.
     pub fn pause_compactions(&self, is_paused: bool) {
         let option = [("disable_auto_compactions", if is_paused { "true" } else { "false" })];
@@ -394,6 +407,7 @@ fn database(options: &Options, shared: &Shared) -> rocksdb::Options {
     db.set_paranoid_checks(true);
     db.set_write_buffer_manager(&shared.memtables);
     db.set_max_background_jobs(2);
+    db.set_max_subcompactions(options.threads_per_compaction as u32);
     db.set_bytes_per_sync(1 << 20);
     db.set_max_open_files(OPEN_FILES_MAX as i32);
     db.set_stats_dump_period_sec(0);
@@ -410,7 +424,9 @@ fn family(
     shared: &Shared,
     dead: &Arc<ArcSwap<DeadSpaces>>,
 ) -> rocksdb::Options {
-    let mut family = rocksdb::Options::default();
+    let mut family = rocksdb::Options::default()
+        .get_options_from_string(format!("bottommost_file_compaction_delay={LOWEST_FILES_REST_S}"))
+        .expect("RocksDB has this option, which its binding lacks");
     family.set_disable_auto_compactions(!options.background);
     let has_pages = name == Column::Pages.name();
     // To find one row a whole block is unpacked, so that must be cheap where rows are read one at a time.
@@ -434,7 +450,11 @@ fn family(
     family.set_target_file_size_base(32 << 20);
     // Every few flushes rewrite the first level, so it is small where they are.
     let flushed = options.memtable_bytes.min(shared.budget().memtables / 2).max(1 << 20);
-    family.set_max_bytes_for_level_base(8 * flushed as u64);
+    let files = options.overlapping_files_max;
+    family.set_max_bytes_for_level_base((2 * files * flushed) as u64);
+    family.set_level_zero_file_num_compaction_trigger(files as i32);
+    family.set_level_zero_slowdown_writes_trigger(files as i32 + 16);
+    family.set_level_zero_stop_writes_trigger(files as i32 + 32);
     family.add_compact_on_deletion_collector_factory(1024, 512, 0.5);
     if has_pages {
         family.set_merge_operator(c"talus.pages", collections::merge, collections::join_edits);

@@ -631,3 +631,29 @@ fn files_of_a_discarded_store_stay_until_its_last_holder_lets_go() {
     drop(open(&dir));
     assert!(dir.exists(), "a store that is wanted stays");
 }
+
+fn files_by_level(store: &Store) -> [u64; 7] {
+    store.engine_stats().levels.map(|level| level.files)
+}
+
+#[test]
+fn what_is_loaded_piles_up_and_is_merged_once() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let store = Store::open_for_loading(dir.path()).expect("opens");
+    for round in 1..=30 {
+        commit(&store, round, 1000, |txn| {
+            set(txn, "last", &round.to_string(), None);
+            (0..100).for_each(|key| set(txn, &format!("{round}:{key}"), "v", Some(5000)));
+        });
+        store.flush().expect("flushes");
+    }
+    assert_eq!(files_by_level(&store)[1..], [0; 6]);
+    let digest = store.digest().expect("reads");
+    store.end_loading().expect("ends");
+    drop(store);
+
+    let store = open(dir.path());
+    assert_eq!(files_by_level(&store)[..6], [0; 6]);
+    assert_eq!(store.digest(), Ok(digest));
+    assert_eq!((store.view(0, 0).key_count(), get(&store, 0, "last")), (3001, Some("30".into())));
+}

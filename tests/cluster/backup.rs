@@ -129,8 +129,6 @@ fn warns(node: &Node, words: &str) -> bool {
 
 /// Writes so many values of 100 kB that cannot be packed.
 fn fill(node: &Node, name: &str, count: usize) {
-    // The first search for big keys ends a snapshot, upon which RocksDB would write their new files once more.
-    eventually("the first seconds", || node.number("uptime_in_seconds") >= 3);
     let mut client = node.client().unwrap();
     for number in 0..count {
         let (key, mut value) = (format!("{name}{number}"), vec![0_u8; 100_000]);

@@ -1,0 +1,42 @@
+//! Loading: a store that takes much at once, while nobody waits for what is read from it.
+//!
+//! Keys come in any order, so every flushed file overlaps all others, and to keep few of them means to rewrite all
+//! again and again. Here they pile up, and are merged once. Meanwhile a large filter tells that a key is new, so that
+//! hardly anybody looks into them.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use crate::error::Result;
+use crate::options::{Budget, MIB, Options, Shared};
+use crate::store::Store;
+
+/// 0.7 GiB in all. The filter is good for 64 million keys; with more, files are asked more and more often.
+const BUDGET: Budget = Budget {
+    dirty: 32 * MIB,
+    rows: 32 * MIB,
+    blocks: 96 * MIB,
+    memtables: 256 * MIB,
+    filter: 128 * MIB,
+};
+
+impl Store {
+    /// Like [`Store::open`], with memory of its own. It may take twice the room of its data on the disk.
+    pub fn open_for_loading(dir: &Path) -> Result<Arc<Self>> {
+        let options = Options {
+            memtable_bytes: BUDGET.memtables / 2,
+            overlapping_files_max: 64,
+            threads_per_compaction: std::thread::available_parallelism().map_or(1, usize::from),
+            ..Options::default()
+        };
+        Self::open(dir, &options, &Shared::of(BUDGET))
+    }
+
+    /// Merges all files and [closes](Self::close) it: whoever opens it next finds nothing to compact.
+    pub fn end_loading(&self) -> Result<()> {
+        self.flush()?;
+        // If that fails, so does the next flush.
+        self.core.rocks.merge_files();
+        self.close()
+    }
+}
