@@ -80,17 +80,15 @@ impl Repository {
         meter: &Meter,
     ) -> Result<Restored> {
         let dir = &seed.dir();
-        let home = Home::new(dir.clone(), Options::default(), Shared::new(REPLAY_MEMORY_BYTES));
+        let options = Options { waits_for_room: false, ..Options::default() };
+        let home = Home::new(dir.clone(), options, Shared::new(REPLAY_MEMORY_BYTES));
         let keyspace = on_disk(dir, |_| Keyspace::open(home)).await?;
         let store = keyspace.current().load_full();
         let replayed = async {
             self.apply(plan, keyspace, dir, meter).await?;
             if plan.segments.is_empty() { Ok(digest) } else { digest_of(&store, dir).await }
         };
-        let digest = tokio::select! {
-            digest = replayed => digest,
-            () = out_of_room(&store) => Err(Error::local(dir, "the disk is full")),
-        };
+        let digest = replayed.await;
         let keys = store.stats().dbs.iter().map(|db| db.keys).sum();
         let time_ms = store.log_time();
         let closed = on_disk(dir, move |_| store.close()).await;
@@ -152,13 +150,6 @@ fn apply_all(mut keyspace: Keyspace, mut entries: &[Committed]) -> io::Result<Ke
         entries = &entries[keyspace.apply(entries, &record)?.len()..];
     }
     Ok(keyspace)
-}
-
-/// A store waits for room for as long as it takes.
-async fn out_of_room(store: &Store) {
-    while !store.awaits_room() {
-        sleep(PAUSE).await;
-    }
 }
 
 /// The digest of the state in a directory that no store has open.

@@ -36,7 +36,8 @@ pub struct Local {
 impl Local {
     /// Makes an empty one in a directory, for any requests.
     pub fn create(dir: &Path) -> io::Result<Self> {
-        Self::begin(Store::open(dir, &Options::default(), &Shared::new(MEMORY_BYTES)))
+        let options = Options { waits_for_room: false, ..Options::default() };
+        Self::begin(Store::open(dir, &options, &Shared::new(MEMORY_BYTES)))
     }
 
     /// The same for keys that are written once, and not read.

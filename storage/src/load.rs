@@ -21,10 +21,12 @@ const BUDGET: Budget = Budget {
 };
 
 impl Store {
-    /// Like [`Store::open`], with memory of its own. It may take twice the room of its data on the disk.
+    /// Like [`Store::open`], with memory of its own. It may take twice the room of its data on the disk,
+    /// and fails if that is full.
     pub fn open_for_loading(dir: &Path) -> Result<Arc<Self>> {
         let options = Options {
             memtable_bytes: BUDGET.memtables / 2,
+            waits_for_room: false,
             overlapping_files_max: 64,
             threads_per_compaction: std::thread::available_parallelism().map_or(1, usize::from),
             ..Options::default()

@@ -47,6 +47,8 @@ pub struct Options {
     /// Whether the store drains by itself, in a thread of its own, and its files are compacted. If
     /// not, `commit` drains when `dirty_bytes_max` is reached.
     pub background: bool,
+    /// Whether it waits when its disk is full. If not, that is a fault.
+    pub waits_for_room: bool,
     /// Size of one memtable.
     pub memtable_bytes: usize,
     /// So many flushed files pile up before they are merged. A lookup may have to ask each of them.
@@ -63,6 +65,7 @@ impl Default for Options {
             idle_after: Duration::from_millis(200),
             drain_after: Duration::from_secs(5),
             background: true,
+            waits_for_room: true,
             memtable_bytes: 32 * MIB,
             overlapping_files_max: 4,
             threads_per_compaction: 1,

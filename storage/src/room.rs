@@ -32,7 +32,7 @@ impl Core {
     pub fn with_room(&self, work: impl Fn() -> Result<()>) -> Result<()> {
         let lacks_room = |done: &Result<()>| done.as_ref().is_err_and(|error| error.lacks_room());
         let mut done = work();
-        if !lacks_room(&done) {
+        if !(lacks_room(&done) && self.options.waits_for_room) {
             return done;
         }
         tracing::warn!("the store waits for room on its disk");

@@ -89,6 +89,24 @@ fn of_a_damaged_snapshot_nothing_is_written() {
 }
 
 #[test]
+fn a_full_disk_ends_an_import_into_a_directory() {
+    let Some(program) = redis() else { return };
+    if !rustix::process::geteuid().is_root() {
+        return crate::missing::skip("root, for a small disk");
+    }
+    let (source, disk) = (Source::start(&program, ""), tempfile::tempdir().unwrap());
+    let fill = "for key = 1, 50000 do redis.call('SET', key, redis.sha1hex(key)) end";
+    source.client().request(&["EVAL", fill, "0"]).unwrap();
+    assert_eq!(source.say("SAVE"), "OK");
+    let script = "mount -t tmpfs -o size=1m none $1 && timeout 60 $0 import rdb $2 --data-dir $1/d";
+    let mut import = Command::new("unshare");
+    import.args(["--mount", "sh", "-c", script, env!("CARGO_BIN_EXE_talus")]);
+    let ended = import.arg(disk.path()).arg(source.path("dump.rdb")).output().unwrap();
+    let said = String::from_utf8_lossy(&ended.stderr);
+    assert!(ended.status.code() == Some(1) && said.contains("No space left"), "{said}");
+}
+
+#[test]
 fn a_cluster_is_founded_with_a_snapshot() {
     let Some(program) = valkey().or_else(redis) else { return };
     let ((source, file), dir) = (saved(&program), tempfile::tempdir().unwrap());

@@ -29,6 +29,7 @@ esac
 
 inside "$install /run/1/*" >/dev/null
 says 'root:talus 750' inside stat -c "'%U:%G %a'" /etc/talus
+says 'librocksdb-sys' inside cat /usr/share/doc/talus/THIRD-PARTY-LICENSES
 says 'unattended' inside zcat /usr/share/man/man1/talus-serve.1.gz
 says 'add-learner' inside "bash -c '. /usr/share/bash-completion/completions/talus
   COMP_WORDS=(talus cluster add) COMP_CWORD=2; _talus talus add cluster; echo \$COMPREPLY'"
