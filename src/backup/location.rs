@@ -1,6 +1,9 @@
 //! Where backups lie: a directory or a bucket, as sealed objects by name.
 //!
 //! Credentials of object stores come from the environment, as for their own tools, and are in no message.
+//!
+//! Invariants
+//! * Nobody waits for a location without limit. A request that was given up may yet be carried out.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -17,12 +20,20 @@ use object_store::prefix::PrefixStore;
 use object_store::{ObjectStore, ObjectStoreExt, RetryConfig};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::sync::Semaphore;
 
 use super::seal::{self, Flaw, Key};
-use super::{Error, Result, blocking};
+use super::{Error, Result, blocking, joined};
 
 /// No object that we write is larger: a segment of the log that ends with the largest entry there may be.
 const OBJECT_BYTES_MAX: u64 = raft::COMMAND_BYTES_MAX as u64 + (64 << 20);
+
+/// A directory has no limit of its own, and that of a network may hang for good.
+const ANSWER_MAX: Duration = Duration::from_secs(300);
+/// Requests at a time, with those that were given up: each that hangs keeps a thread.
+const UNANSWERED_MAX: usize = 32;
+/// Objects that one request deletes.
+const DELETED_MAX: usize = 1000;
 
 /// A place for backups, and the key for it. A cheap handle.
 #[derive(Clone)]
@@ -30,6 +41,8 @@ pub struct Location {
     text: Arc<str>,
     store: Arc<dyn ObjectStore>,
     key: Option<Arc<Key>>,
+    turns: Arc<Semaphore>,
+    pub(super) answer_max: Duration,
 }
 
 impl Location {
@@ -44,7 +57,8 @@ impl Location {
             None => directory(text).map_err(|why| failed(why.to_string()))?,
         };
         let key = key_file.map(Key::read).transpose()?.map(Arc::new);
-        Ok(Self { text: text.trim_end_matches('/').into(), store, key })
+        let (text, turns) = (text.trim_end_matches('/').into(), Semaphore::new(UNANSWERED_MAX));
+        Ok(Self { text, store, key, turns: turns.into(), answer_max: ANSWER_MAX })
     }
 
     /// An object, for people.
@@ -56,20 +70,20 @@ impl Location {
     pub(super) async fn put(&self, name: &str, content: Vec<u8>) -> Result<()> {
         let (key, own) = (self.key.clone(), name.to_owned());
         let object = blocking(move || seal::seal(key.as_deref(), &own, &content)).await;
-        let put = self.store.put(&name.into(), object.into()).await;
-        put.map(drop).map_err(|error| self.failed(name, &error))
+        self.ask(name, async |store, name| store.put(&name, object.into()).await.map(drop)).await
     }
 
     /// The content of an object, if it is there.
     pub(super) async fn find(&self, name: &str) -> Result<Option<Bytes>> {
-        let found = match self.store.get(&name.into()).await {
-            Err(object_store::Error::NotFound { .. }) => return Ok(None),
-            found => found.map_err(|error| self.failed(name, &error))?,
-        };
+        let found = self.ask(name, async |store, name| match store.get(&name).await {
+            Err(object_store::Error::NotFound { .. }) => Ok(None),
+            found => found.map(Some),
+        });
+        let Some(found) = found.await? else { return Ok(None) };
         if found.meta.size > OBJECT_BYTES_MAX {
             return Err(self.damaged(name, "far too large"));
         }
-        let object = found.bytes().await.map_err(|error| self.failed(name, &error))?;
+        let object = self.ask(name, |_, _| found.bytes()).await?;
         let (key, own) = (self.key.clone(), name.to_owned());
         match blocking(move || seal::open(key.as_deref(), &own, &object)).await {
             Ok(content) => Ok(Some(content)),
@@ -94,29 +108,47 @@ impl Location {
 
     /// The names of the objects in a folder, without that.
     pub(super) async fn list(&self, folder: &str) -> Result<Vec<String>> {
-        let objects = self.store.list(Some(&folder.into()));
-        let names = objects.map_ok(|object| last_part(&object.location)).try_collect();
-        names.await.map_err(|error| self.failed(folder, &error))
+        self.ask(folder, |store, folder| {
+            store.list(Some(&folder)).map_ok(|object| last_part(&object.location)).try_collect()
+        })
+        .await
     }
 
     /// The folders at the top.
     pub(super) async fn folders(&self) -> Result<Vec<String>> {
-        let listed = self.store.list_with_delimiter(None).await;
-        let folders = listed.map_err(|error| self.failed("", &error))?.common_prefixes;
-        Ok(folders.iter().map(last_part).collect())
+        let listed = self.ask("", async |store, _| store.list_with_delimiter(None).await).await?;
+        Ok(listed.common_prefixes.iter().map(last_part).collect())
     }
 
     /// Removes objects of a folder, as far as they are there.
     pub(super) async fn delete(&self, folder: &str, names: Vec<String>) -> Result<()> {
-        let names = Vec::from_iter(names.iter().map(|name| Name::from(format!("{folder}/{name}"))));
-        let mut deleted = self.store.delete_stream(stream::iter(names).map(Ok).boxed());
-        while let Some(outcome) = deleted.next().await {
-            match outcome {
-                Ok(_) | Err(object_store::Error::NotFound { .. }) => {}
-                Err(error) => return Err(self.failed(folder, &error)),
-            }
+        for some in names.chunks(DELETED_MAX) {
+            let some = Vec::from_iter(some.iter().map(|name| format!("{folder}/{name}").into()));
+            self.ask(folder, |store, _| delete(store, some)).await?;
         }
         Ok(())
+    }
+
+    /// Makes a request about an object or a folder.
+    async fn ask<
+        T: Send + 'static,
+        F: Future<Output = object_store::Result<T>> + Send + 'static,
+    >(
+        &self,
+        name: &str,
+        request: impl FnOnce(Arc<dyn ObjectStore>, Name) -> F,
+    ) -> Result<T> {
+        let answer = async {
+            let turn = Arc::clone(&self.turns).acquire_owned().await;
+            let answer = request(Arc::clone(&self.store), name.into());
+            // A task of its own keeps the turn when nobody waits any more.
+            joined(tokio::spawn(async { (answer.await, turn).0 })).await
+        };
+        let Ok(answer) = tokio::time::timeout(self.answer_max, answer).await else {
+            let why = format!("no answer within {}", humantime::format_duration(self.answer_max));
+            return Err(Error::Location { place: self.place(name), why });
+        };
+        answer.map_err(|error| self.failed(name, &error))
     }
 
     pub(super) fn damaged(&self, name: &str, why: impl ToString) -> Error {
@@ -134,6 +166,17 @@ impl std::fmt::Display for Location {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.text)
     }
+}
+
+async fn delete(store: Arc<dyn ObjectStore>, names: Vec<Name>) -> object_store::Result<()> {
+    let mut deleted = store.delete_stream(stream::iter(names).map(Ok).boxed());
+    while let Some(outcome) = deleted.next().await {
+        match outcome {
+            Ok(_) | Err(object_store::Error::NotFound { .. }) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
 }
 
 type Opened = Result<Arc<dyn ObjectStore>, Box<dyn std::error::Error>>;

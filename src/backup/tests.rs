@@ -288,3 +288,16 @@ fn what_is_due_follows_from_the_newest_backup() {
     assert_eq!(due(Check::Unverified, 5, 2000), Some(Task::Verify(id)));
     assert!(!schedule.is_overdue(None, 320_000) && schedule.is_overdue(None, 321_000));
 }
+
+#[tokio::test]
+async fn a_directory_that_hangs_is_given_up() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut location = Location::new(dir.path().to_str().unwrap(), None).unwrap();
+    location.answer_max = Duration::from_millis(100);
+    // Who opens a pipe waits for its other end.
+    let pipe = dir.path().join("object");
+    rustix::fs::mkfifoat(rustix::fs::CWD, &pipe, rustix::fs::Mode::RWXU).unwrap();
+    let found = location.find("object").await;
+    std::fs::File::options().write(true).open(pipe).unwrap();
+    assert!(found.unwrap_err().to_string().ends_with("object: no answer within 100ms"));
+}
