@@ -14,6 +14,9 @@ use super::archive::{Segment, chain, reach};
 use super::{BackupId, Check, Error, REQUESTS_MAX, Repository, Result, time_text};
 use crate::commands;
 
+/// A flush is looked for so long before one that may repeat it, in log time: far more than a write is tried for.
+const RETRIES_MS: u64 = 5 * 60 * 1000;
+
 /// Which state is wanted. By default it is the newest that the location has.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Target {
@@ -124,32 +127,58 @@ impl Repository {
             adjoins
         });
         let mut read = stream::iter(segments).map(|it| self.entries(it)).buffered(REQUESTS_MAX);
-        while let Some(entries) = read.try_next().await? {
-            let mut entries = entries.iter().rev().filter(|entry| entry.index <= index);
-            if let Some(found) = entries.find_map(|it| Some((it.index, before_flush(decode(it))?)))
-            {
-                return Ok(found);
+        let mut last: Option<Flush> = None;
+        'search: while let Some(entries) = read.try_next().await? {
+            // The first entry of a leader has no time.
+            let timed = entries.iter().rev().filter(|it| it.index <= index && it.command.is_some());
+            for committed in timed {
+                let entry = decode(committed);
+                if last.as_ref().is_some_and(|it| entry.now_ms + RETRIES_MS < it.before.now_ms) {
+                    break 'search;
+                }
+                let flush = Flush::first_in(committed.index, entry);
+                let counts = |flush: &Flush| last.as_ref().is_none_or(|it| it.repeats(flush));
+                last = flush.filter(counts).or(last);
             }
         }
-        Err(Error::OutOfReach(format!(
-            "the archive lacks log index {lacking}, and has no FLUSHALL or FLUSHDB after it up to {index}"
-        )))
+        let last = last.ok_or_else(|| {
+            Error::OutOfReach(format!(
+                "the archive lacks log index {lacking}, and has no FLUSHALL or FLUSHDB after it up to {index}"
+            ))
+        })?;
+        Ok((last.index, last.before.encode_to_vec().into()))
+    }
+}
+
+/// A request in the log to flush.
+struct Flush {
+    index: u64,
+    /// Its entry up to it. A transaction is left out as a whole.
+    before: Entry,
+    /// The same whenever it is sent.
+    sender: Option<(u64, u64, u64)>,
+}
+
+impl Flush {
+    fn first_in(index: u64, mut entry: Entry) -> Option<Self> {
+        let mut batches = entry.batches.iter().enumerate();
+        let (batch, item) =
+            batches.find_map(|(at, it)| Some((at, it.items.iter().position(flushes)?)))?;
+        let sender = entry.batches[batch].origin.map(|it| (it.node, it.incarnation, it.sequence));
+        entry.batches.truncate(batch + 1);
+        entry.batches[batch].items.truncate(item);
+        Some(Self { index, before: entry, sender })
+    }
+
+    /// Whether it is an earlier one, sent again after a change of leader. Only before the first is the data sure to be there.
+    fn repeats(&self, earlier: &Self) -> bool {
+        earlier.index < self.index && self.sender.is_some() && self.sender == earlier.sender
     }
 }
 
 /// What cannot be read is empty here; whoever applies it says so.
 fn decode(entry: &Committed) -> Entry {
     entry.command.clone().and_then(|command| Entry::decode(command).ok()).unwrap_or_default()
-}
-
-/// An entry up to its first flush, if it has one. A transaction is left out as a whole.
-fn before_flush(mut entry: Entry) -> Option<Bytes> {
-    let mut batches = entry.batches.iter().enumerate();
-    let (batch, item) =
-        batches.find_map(|(at, it)| Some((at, it.items.iter().position(flushes)?)))?;
-    entry.batches.truncate(batch + 1);
-    entry.batches[batch].items.truncate(item);
-    Some(entry.encode_to_vec().into())
 }
 
 fn flushes(item: &Item) -> bool {

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use prost::Message;
-use proto::log::v1::{Batch, Entry, Item, Request};
+use proto::log::v1::{Batch, Entry, Item, Origin, Request};
 use raft::{Committed, StateMachine, detached_record};
 use storage::{Options, Shared};
 
@@ -42,12 +42,16 @@ impl World {
 
     /// Applies one entry with these requests, at a log time of its index in seconds.
     fn write(&mut self, lines: &[&str]) {
+        self.write_from(None, lines);
+    }
+
+    fn write_from(&mut self, origin: Option<Origin>, lines: &[&str]) {
         let item = |line: &&str| {
             let args = line.split(' ').map(|word| Bytes::from(word.to_owned())).collect();
             Item { requests: vec![Request { args }], ..Item::default() }
         };
         let index = self.log.len() as u64 + 1;
-        let batches = vec![Batch { origin: None, items: lines.iter().map(item).collect() }];
+        let batches = vec![Batch { origin, items: lines.iter().map(item).collect() }];
         let entry = Entry { now_ms: index * 1000, batches, ..Entry::default() };
         let entry = [Committed { index, term: 1, command: Some(entry.encode_to_vec().into()) }];
         self.keyspace.apply(&entry, &|_| detached_record(index)).unwrap();
@@ -130,6 +134,24 @@ async fn before_a_flush_is_after_what_came_before_it_in_its_entry() {
     world.archive(2, 4).await;
     assert_eq!(world.restore(Target { before_flush: true, ..Target::default() }).await, Ok((4, 1)));
     assert_eq!(world.restore(Target { before_flush: true, ..at(3) }).await, Ok((2, 3)));
+}
+
+#[tokio::test]
+async fn a_flush_that_was_sent_twice_is_undone_where_it_had_its_effect() {
+    let mut world = World::new();
+    // So that an entry without a time seems long ago.
+    (1..=600).for_each(|_| world.write(&["SET a x"]));
+    world.backup().await;
+    let batch = |sequence| Some(Origin { node: 1, incarnation: 1, sequence, ..Origin::default() });
+    world.write_from(batch(1), &["FLUSHALL"]);
+    world.write(&["SET b x", "SET c x"]);
+    world.write_from(batch(2), &["FLUSHALL"]);
+    world.log.push(Committed { index: 604, term: 2, command: None });
+    world.write_from(batch(2), &["FLUSHALL"]);
+    world.archive(601, 603).await;
+    world.archive(604, 605).await;
+    let restored = world.restore(Target { before_flush: true, ..Target::default() }).await;
+    assert_eq!(restored, Ok((603, 2)));
 }
 
 #[tokio::test]
