@@ -150,11 +150,10 @@ fn unreached(view: &ClusterView) -> Vec<Trouble> {
     pairs.filter(|(from, to)| from.unheard.contains(&to.id)).map(trouble).collect()
 }
 
-/// They say themselves what to do, after their last semicolon; those about backups do not.
 fn warnings(view: &ClusterView) -> Vec<Trouble> {
     let trouble = |warning: &String| match warning.rsplit_once("; ") {
         Some((text, mend)) => (text.into(), Some(mend.into())),
-        None => (warning.clone(), Some("talus backup list, then talus backup create".into())),
+        None => (warning.clone(), None),
     };
     view.warnings.iter().map(trouble).collect()
 }

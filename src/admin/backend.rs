@@ -386,6 +386,13 @@ pub struct Quorum {
 }
 
 impl Quorum {
+    /// Of these voters, if those members are `there`.
+    pub fn of(voters: &[u64], there: impl Fn(&u64) -> bool) -> Self {
+        let reachable = voters.iter().filter(|id| there(id)).count();
+        let needed = voters.len() / 2 + 1;
+        Self { voters: voters.len(), needed, reachable, spare: reachable.saturating_sub(needed) }
+    }
+
     /// Whether enough voters are there.
     pub fn holds(&self) -> bool {
         self.reachable >= self.needed
@@ -419,7 +426,8 @@ pub struct ClusterView {
     pub health: Health,
     /// 99 of 100 recent writes at the answering node took at most so many microseconds.
     pub commit_p99_us: Option<u64>,
-    /// What an operator should look after although the cluster works, a sentence each.
+    /// What an operator should look after although the cluster works: a sentence each, which says after its last
+    /// semicolon what to do.
     #[serde(default)]
     pub warnings: Vec<String>,
     /// Everybody, by id.
@@ -458,10 +466,10 @@ pub struct ClusterFacts {
 impl ClusterFacts {
     /// The quorum if only the members count that are `there`.
     pub fn quorum(&self, there: impl Fn(&MemberView) -> bool) -> Quorum {
-        let there: Vec<u64> = self.members.iter().filter(|it| there(it)).map(|it| it.id).collect();
-        let quorums = self.voter_sets.iter().map(|voters| quorum(voters, &there));
+        let there = |id: &u64| self.member(*id).is_some_and(&there);
+        let quorums = self.voter_sets.iter().map(|voters| Quorum::of(voters, there));
         let distance = |quorum: &Quorum| quorum.reachable as isize - quorum.needed as isize;
-        quorums.min_by_key(distance).unwrap_or_else(|| quorum(&[], &there))
+        quorums.min_by_key(distance).unwrap_or_else(|| Quorum::of(&[], there))
     }
 
     /// A member, if there is one with this id.
@@ -506,12 +514,6 @@ pub fn held_up_by(level: u32, known: impl Iterator<Item = (u64, Option<u32>)> + 
         Some(highest) if highest > level => known.filter_map(holds_up).collect(),
         _ => Vec::new(),
     }
-}
-
-fn quorum(voters: &[u64], there: &[u64]) -> Quorum {
-    let reachable = voters.iter().filter(|id| there.contains(id)).count();
-    let needed = voters.len() / 2 + 1;
-    Quorum { voters: voters.len(), needed, reachable, spare: reachable.saturating_sub(needed) }
 }
 
 fn health(quorum: &Quorum, leader: Option<u64>, members: &[MemberView]) -> Health {
@@ -573,7 +575,10 @@ impl DigestView {
         let has_majority = |digest: &&String| {
             let alike = replicas.iter().filter(|it| it.digest.as_ref() == Some(digest));
             let alike: Vec<u64> = alike.map(|replica| replica.id).collect();
-            !voter_sets.is_empty() && voter_sets.iter().all(|voters| quorum(voters, &alike).holds())
+            !voter_sets.is_empty()
+                && voter_sets
+                    .iter()
+                    .all(|voters| Quorum::of(voters, |id| alike.contains(id)).holds())
         };
         let right = replicas.iter().filter_map(|it| it.digest.as_ref()).find(has_majority);
         let differs =

@@ -12,6 +12,9 @@ use super::{Backup, Check, Error, Location, Meter, Schedule, Span, time_text};
 /// An archive that is further behind is worth a warning.
 const LAG_MAX_MS: u64 = 60_000;
 
+const LOOK: &str = "see whether `talus backup list` works at that node";
+const CREATE: &str = "talus backup create";
+
 /// See the module.
 #[derive(Default)]
 pub struct State {
@@ -95,18 +98,20 @@ impl State {
         self.location.get().map_or(u64::MAX, |_| self.known.lock().needed_after)
     }
 
-    /// What an operator should look after, a sentence each. What all nodes know is said by the one that `leads`.
+    /// What an operator should look after, and after a semicolon what to do. What all nodes know is said by the one that `leads`.
     pub fn warnings(&self, node: u64, leads: bool, now_ms: u64) -> Vec<String> {
         let known = self.known.lock().clone();
         let error = known.archive_error.as_ref().or(known.list_error.as_ref());
-        let error = error.map(|why| format!("node {node} fails at the location of backups: {why}"));
+        let error =
+            error.map(|why| format!("node {node} fails at the location of backups: {why}; {LOOK}"));
         let lags = known.archived_ms.filter(|at| now_ms.saturating_sub(*at) > LAG_MAX_MS);
         let lags = lags.map(|at| {
-            format!("node {node} has log from {} on that is not archived", time_text(at))
+            format!("node {node} has log from {} on that is not archived; {LOOK}", time_text(at))
         });
         let failed = self.job().filter(|job| job.phase == Phase::Failed);
         let failed = failed.filter(|job| known.verified_ms() < Some(job.begun_ms));
-        let failed = failed.and_then(|job| job.outcome).map(|why| format!("node {node}: {why}"));
+        let failed =
+            failed.and_then(|job| job.outcome).map(|why| format!("node {node}: {why}; {CREATE}"));
         let common = [known.gap(), known.overdue(now_ms)].into_iter().filter(|_| leads);
         [error.or(lags), failed].into_iter().chain(common).flatten().collect()
     }
@@ -129,7 +134,7 @@ impl Known {
         (newest.id.index < after).then(|| {
             format!(
                 "the archive of the log has a gap up to index {after}: nothing later can be \
-                 restored before the next backup (talus backup create)"
+                 restored before the next backup; {CREATE}"
             )
         })
     }
@@ -138,8 +143,10 @@ impl Known {
         let verified = self.verified_ms();
         self.schedule.filter(|schedule| schedule.is_overdue(verified, now_ms))?;
         Some(match verified.map(time_text) {
-            Some(time) => format!("a backup is overdue: the last verified one is of {time}"),
-            None => "a backup is overdue: none is verified".into(),
+            Some(time) => {
+                format!("a backup is overdue: the last verified one is of {time}; {CREATE}")
+            }
+            None => format!("a backup is overdue: none is verified; {CREATE}"),
         })
     }
 }

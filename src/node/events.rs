@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use raft::{Consensus, NodeId, Room, Status};
 
+use crate::admin::backend::Quorum;
 use crate::clock::{now, wall_clock_ms};
 use crate::keyspace::Keyspace;
 use crate::server::Server;
@@ -145,7 +146,7 @@ fn topology(status: &Status, away: Vec<NodeId>) -> Topology {
     let (voters, learners) = (status.voters.iter().copied(), status.learners.iter().copied());
     let (voters, learners) = (voters.collect(), learners.collect());
     let topology = Topology { leader: None, term: status.term, voters, learners, away };
-    let leads = |id: &NodeId| !topology.away.contains(id) && spare(&topology).is_some();
+    let leads = |id: &NodeId| !topology.away.contains(id) && quorum(&topology).holds();
     Topology { leader: status.leader.filter(leads), ..topology }
 }
 
@@ -153,20 +154,15 @@ fn leadership(topology: &Topology) -> Option<(NodeId, u64)> {
     topology.leader.map(|leader| (leader, topology.term))
 }
 
-fn voters_there(Topology { voters, away, .. }: &Topology) -> usize {
-    voters.iter().filter(|id| !away.contains(id)).count()
-}
-
-/// How many more voters may be lost; none without a quorum.
-fn spare(topology: &Topology) -> Option<usize> {
-    voters_there(topology).checked_sub(topology.voters.len() / 2 + 1)
+fn quorum(topology: &Topology) -> Quorum {
+    Quorum::of(&topology.voters, |id| !topology.away.contains(id))
 }
 
 fn margin(topology: &Topology) -> String {
-    let (there, voters) = (voters_there(topology), topology.voters.len());
-    match spare(topology) {
-        Some(spare) => format!("{there} of {voters} voters there, can lose {spare}"),
-        None => format!("{there} of {voters} voters there, no quorum"),
+    let quorum @ Quorum { reachable, voters, spare, .. } = quorum(topology);
+    match quorum.holds() {
+        true => format!("{reachable} of {voters} voters there, can lose {spare}"),
+        false => format!("{reachable} of {voters} voters there, no quorum"),
     }
 }
 
@@ -193,12 +189,12 @@ fn changes_of_members(before: Option<&Topology>, after: &Topology, status: &Stat
         };
         for (kind, what) in part.into_iter().chain(presence) {
             let mut text = format!("{} {what} ({})", name(status, id), margin(after));
-            text += &match (kind, spare(after)) {
-                (Kind::Away, Some(_)) => {
+            text += &match (kind, quorum(after).holds()) {
+                (Kind::Away, true) => {
                     format!("; start it, or if it is gone for good: talus cluster remove {id}")
                 }
                 // Nobody can be removed without a quorum.
-                (Kind::Away, None) => "; start it".into(),
+                (Kind::Away, false) => "; start it".into(),
                 _ => String::new(),
             };
             changes.push((kind, Some(id), text));
@@ -209,9 +205,9 @@ fn changes_of_members(before: Option<&Topology>, after: &Topology, status: &Stat
 
 fn change_of_leader(led: Option<(NodeId, u64)>, after: &Topology, status: &Status) -> Change {
     let Some(leader) = after.leader else {
-        let help = match spare(after) {
-            Some(_) => "requests wait for an election",
-            None => "requests fail until a majority is back: talus doctor",
+        let help = match quorum(after).holds() {
+            true => "requests wait for an election",
+            false => "requests fail until a majority is back: talus doctor",
         };
         return (Kind::NoLeader, None, format!("nobody leads ({}); {help}", margin(after)));
     };
