@@ -1,7 +1,7 @@
 //! What a client may be told instead of an answer.
 //!
-//! `Display` is the exact text on the wire, after the `-`. No other code spells these texts: they
-//! are Redis 7.2's, and clients compare them.
+//! `Display` is the exact text on the wire, after the `-`. The texts are Redis 7.2's, and clients
+//! compare them. One that a single place sends may stand there instead.
 
 use crate::decode::ProtocolError;
 
@@ -243,34 +243,16 @@ pub enum ReplyError {
     /// A wait that is no number.
     #[error("ERR timeout is not a float or out of range")]
     TimeoutNotAFloat,
-    /// CLIENT PAUSE of something else than WRITE or ALL.
-    #[error("ERR CLIENT PAUSE mode must be WRITE or ALL")]
-    PauseMode,
-    /// CLIENT UNBLOCK with something else than TIMEOUT or ERROR.
-    #[error("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")]
-    UnblockReason,
-    /// What a blocked client hears that another one unblocked.
-    #[error("UNBLOCKED client unblocked via CLIENT UNBLOCK")]
-    Unblocked,
     /// A command that a RESP2 subscriber may not send.
     #[error(
         "ERR Can't execute '{0}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
     )]
     SubscribedOnly(String),
-    /// All connections are taken.
-    #[error("ERR max number of clients reached")]
-    MaxClients,
     /// The bytes were not RESP; the connection closes after this.
     #[error(transparent)]
     Protocol(#[from] ProtocolError),
 
     // The server and its configuration.
-    /// CONFIG SET of something that does not exist.
-    #[error("ERR Unknown option or number of arguments for CONFIG SET - '{0}'")]
-    ConfigUnknown(String),
-    /// CONFIG SET of the same thing twice.
-    #[error("ERR CONFIG SET failed (possibly related to argument '{0}') - duplicate parameter")]
-    ConfigDuplicate(String),
     /// CONFIG SET with a value it cannot have.
     #[error("ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}")]
     ConfigRefused {
@@ -282,9 +264,6 @@ pub enum ReplyError {
     /// SLOWLOG GET of fewer than all.
     #[error("ERR count should be greater than or equal to -1")]
     SlowlogCount,
-    /// CONFIG REWRITE with nothing to write.
-    #[error("ERR The server is running without a config file")]
-    NoConfigFile,
     /// COMMAND GETKEYS of a command without keys.
     #[error("ERR The command has no key arguments")]
     NoKeyArguments,
@@ -294,9 +273,6 @@ pub enum ReplyError {
     /// COMMAND GETKEYS with too few or too many arguments.
     #[error("ERR Invalid number of arguments specified for command")]
     InvalidCommandArity,
-    /// COMMAND GETKEYS with arguments that are no keys.
-    #[error("ERR Invalid arguments specified for command")]
-    InvalidCommandArguments,
 
     // What the cluster and this node can do at the moment.
     /// Another node serves this slot.
@@ -307,20 +283,9 @@ pub enum ReplyError {
         /// `host:port` of the node.
         addr: String,
     },
-    /// Another node serves this slot, for this request only.
-    #[error("ASK {slot} {addr}")]
-    Ask {
-        /// The slot of the key.
-        slot: u16,
-        /// `host:port` of the node.
-        addr: String,
-    },
     /// Keys of several slots in one request.
     #[error("CROSSSLOT Keys in request don't hash to the same slot")]
     CrossSlot,
-    /// Some keys of the request have moved already.
-    #[error("TRYAGAIN Multiple keys request during rehashing of slot")]
-    TryAgain,
     /// Nothing was done: the request was checked by users that have changed since. Nodes tell it from an error with the
     /// same text, such as a script may return.
     #[error("TRYAGAIN users were changed meanwhile; nothing was written")]
@@ -332,8 +297,8 @@ pub enum ReplyError {
     #[error("CLUSTERDOWN {0}")]
     ClusterDown(String),
     /// The write may or may not have happened, or may yet happen.
-    #[error("UNCERTAIN The outcome of the write is unknown")]
-    Uncertain,
+    #[error("UNCERTAIN {0}")]
+    Uncertain(&'static str),
     /// Nothing was done: a limit of this node is reached.
     #[error("BUSY {0}")]
     Busy(String),
@@ -343,9 +308,6 @@ pub enum ReplyError {
     /// Nothing was done: this node is not ready yet.
     #[error("LOADING Redis is loading the dataset in memory")]
     Loading,
-    /// Nothing was done: this replica lost its leader.
-    #[error("MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.")]
-    MasterDown,
     /// Nothing was done: memory is at its limit.
     #[error("OOM command not allowed when used memory > 'maxmemory'.")]
     OutOfMemory,

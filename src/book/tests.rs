@@ -105,8 +105,8 @@ fn the_reference_has_what_the_tables_say() {
 /// Errors are made where they arise, so their kinds are looked for in the source.
 #[test]
 fn every_kind_of_error_is_explained() {
-    // Two are never sent, and the others follow an `ERR`.
-    const NO_KINDS: [&str; 5] = ["ASK", "MASTERDOWN", "CLIENT", "OPTIN", "PREFIX"];
+    // They follow an `ERR`.
+    const NO_KINDS: [&str; 3] = ["CLIENT", "OPTIN", "PREFIX"];
     let mut sources = files_below(Path::new("src"));
     sources.retain(|path| !path.starts_with("src/book") && path.extension() == Some("rs".as_ref()));
     sources.push("resp/src/error.rs".into());

@@ -587,5 +587,5 @@ impl StateMachine for Keyspace {
 
 /// What a client is told when the answers of an applied batch are gone.
 pub fn forgotten() -> ReplyError {
-    ReplyError::Raw("UNCERTAIN the write was applied, but its answer is no longer kept".into())
+    ReplyError::Uncertain("the write was applied, but its answer is no longer kept")
 }

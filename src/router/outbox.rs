@@ -360,7 +360,7 @@ pub fn uncertain() -> ReplyError {
     if Mutant::WrongErrorClass.is_on() {
         return ReplyError::ClusterDown("the write was not proposed, or so".into());
     }
-    ReplyError::Raw("UNCERTAIN the write was proposed, its outcome is unknown".into())
+    ReplyError::Uncertain("the write was proposed, its outcome is unknown")
 }
 
 impl Flight {

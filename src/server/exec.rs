@@ -241,8 +241,8 @@ async fn locals_in_time(
     let mut replies = Vec::with_capacity(exec.locals.len());
     let answered = answer_locals(server, client, session, exec, &mut replies);
     if tokio::time::timeout(LOCALS_MAX, answered).await.is_err() {
-        let text = "UNCERTAIN the transaction went on without waiting for this any longer";
-        replies.resize(exec.locals.len(), Reply::Error(ReplyError::Raw(text.into())));
+        let text = "the transaction went on without waiting for this any longer";
+        replies.resize(exec.locals.len(), Reply::Error(ReplyError::Uncertain(text)));
     }
     Locals { replies, protocol: session.protocol() }
 }
