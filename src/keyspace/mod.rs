@@ -14,6 +14,7 @@
 mod broken;
 mod budget;
 mod client_sessions;
+mod home;
 pub mod level;
 mod observer;
 mod sessions;
@@ -22,7 +23,7 @@ mod tests;
 pub mod users;
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -30,14 +31,15 @@ use arc_swap::ArcSwap;
 use bytes::{Bytes, BytesMut};
 use proto::log::EntryDecoder;
 use proto::log::v1::{Batch, Entry, Item, Origin, Watch};
-use raft::{Committed, Mutant, Records, StateMachine, replace_file, sync_dir};
+use raft::{Committed, Mutant, Records, StateMachine};
 use resp::{Protocol, Reply, ReplyError};
-use storage::{Options, PREFETCHED_MAX, Restrictions, Shared, Store, Txn, View};
+use storage::{PREFETCHED_MAX, Restrictions, Store, Txn, View};
 
 use crate::commands::acl::{Caller, Users};
 use crate::commands::effects::Recorder;
 use crate::commands::{self, SESSIONS_LEVEL, attempt, follow, restrictions};
 use budget::{Budget, Hurry};
+pub use home::Home;
 pub use observer::{Attempt, Observer};
 pub use sessions::last_incarnation;
 use sessions::{Admission, Sessions};
@@ -83,108 +85,6 @@ pub struct Keyspace {
     /// As the committed state has it, so that no entry has to look.
     has_backlog: bool,
     recorder: Recorder,
-}
-
-/// Where the stores of a shard live, and how they are opened.
-///
-/// `CURRENT` names the directory in use; switching it is one atomic rename.
-#[derive(Clone)]
-pub struct Home {
-    dir: PathBuf,
-    options: Options,
-    shared: Shared,
-}
-
-impl Home {
-    /// Stores of one shard under `dir`.
-    pub fn new(dir: PathBuf, options: Options, shared: Shared) -> Self {
-        Self { dir, options, shared }
-    }
-
-    /// The directory of the store in use.
-    ///
-    /// # Errors
-    /// When the directory cannot be read or `CURRENT` is damaged.
-    pub fn current_dir(&self) -> io::Result<PathBuf> {
-        match std::fs::read_to_string(self.dir.join("CURRENT")) {
-            Ok(name) if is_store_name(&name) => Ok(self.dir.join(name)),
-            Ok(name) => Err(io::Error::other(format!(
-                "{}: names no store: {name:?}",
-                self.dir.join("CURRENT").display()
-            ))),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(self.dir.join("store-1")),
-            Err(error) => Err(error),
-        }
-    }
-
-    fn open(&self) -> io::Result<Arc<Store>> {
-        std::fs::create_dir_all(&self.dir)?;
-        let dir = self.current_dir()?;
-        self.remove_strays(&dir)?;
-        self.open_in(&dir)
-    }
-
-    fn open_in(&self, dir: &Path) -> io::Result<Arc<Store>> {
-        let store = Store::open(dir, &self.options, &self.shared).map_err(unless_full)?;
-        level::check(store.level())?;
-        Ok(store)
-    }
-
-    /// Makes a new store out of a checkpoint and switches to it.
-    fn switch_to(&self, checkpoint: &Path) -> io::Result<Arc<Store>> {
-        let name = next_store_name(&self.current_dir()?);
-        let dir = self.dir.join(&name);
-        match std::fs::remove_dir_all(&dir) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
-        link_all(checkpoint, &dir)?;
-        sync_dir(&self.dir)?;
-        let store = self.open_in(&dir)?;
-        replace_file(&self.dir.join("CURRENT"), name.as_bytes())?;
-        Ok(store)
-    }
-
-    fn remove_strays(&self, keep: &Path) -> io::Result<()> {
-        for entry in std::fs::read_dir(&self.dir)? {
-            let path = entry?.path();
-            let stray = path.file_name().and_then(|n| n.to_str()).is_some_and(is_store_name);
-            if stray && path != keep {
-                std::fs::remove_dir_all(&path)?;
-            }
-        }
-        Ok(())
-    }
-}
-
-fn is_store_name(name: &str) -> bool {
-    name.strip_prefix("store-").is_some_and(|n| n.parse::<u64>().is_ok())
-}
-
-fn next_store_name(old: &Path) -> String {
-    let number = old
-        .file_name()
-        .and_then(|n| n.to_str())
-        .and_then(|n| n.strip_prefix("store-"))
-        .and_then(|n| n.parse::<u64>().ok())
-        .unwrap_or(0);
-    format!("store-{}", number + 1)
-}
-
-/// Hard links where the file never changes again, copies where RocksDB appends to it.
-fn link_all(from: &Path, to: &Path) -> io::Result<()> {
-    std::fs::create_dir_all(to)?;
-    for entry in std::fs::read_dir(from)? {
-        let entry = entry?;
-        let target = to.join(entry.file_name());
-        let immutable = entry.path().extension().is_some_and(|e| e == "sst" || e == "blob");
-        if immutable && std::fs::hard_link(entry.path(), &target).is_ok() {
-            continue;
-        }
-        std::fs::copy(entry.path(), &target)?;
-        std::fs::File::open(&target)?.sync_all()?;
-    }
-    sync_dir(to)
 }
 
 fn fault(error: storage::Error) -> io::Error {
