@@ -66,6 +66,7 @@ test: setup-test setup-jepsen setup-compat lint doc
 	TALUS=$(RELEASE)/talus cargo nextest run $(CARGO_FLAGS) --no-fail-fast
 	cargo test $(CARGO_FLAGS) --doc --quiet
 	if [ -d $(REDIS_TESTS) ]; then $(COMPAT) --fast; else echo "skipped: Redis's own tests"; fi
+	cargo fetch --locked --quiet # the licences of all crates are packed, without a network
 	tests/packages/install.sh $(RELEASE)/talus deb
 	$(SMOKE)
 

@@ -26,6 +26,9 @@ put() { install -D -m 644 /dev/stdin "$tree/$1"; }
 # PATH
 put_binary() { install -D --strip --strip-program="$machine-linux-gnu-strip" "$binary" "$tree/$1"; }
 
+# DIR
+put_licenses() { (cd "$checkout" && conf/package/sbom.py | conf/package/licenses.py) | put "$1/THIRD-PARTY-LICENSES"; }
+
 # UNIT_DIR ZSH_DIR: what deb and rpm have alike, but for these two
 lay_out() {
   put_binary usr/bin/talus
@@ -34,6 +37,7 @@ lay_out() {
   "$talus" completions bash | put usr/share/bash-completion/completions/talus
   "$talus" completions fish | put usr/share/fish/vendor_completions.d/talus.fish
   "$talus" completions zsh | put "usr/share/zsh/$2/_talus"
+  put_licenses usr/share/doc/talus
   put usr/share/doc/talus/README.md <"$checkout/README.md"
   gzip -9n <"$checkout/CHANGELOG.md" | put usr/share/doc/talus/NEWS.gz
   mkdir -p "$tree/usr/share/man/man1"
@@ -44,6 +48,7 @@ lay_out() {
 tarball() {
   local name=talus-$VERSION-linux-$ARCH
   put_binary "$name/talus"
+  put_licenses "$name"
   cp "$checkout"/{README.md,CHANGELOG.md,LICENSE} "$tree/$name"
   tar -czf "$out/$name.tar.gz" -C "$tree" --sort=name --owner=0 --group=0 --mtime="@$SOURCE_DATE_EPOCH" "$name"
 }
@@ -98,6 +103,7 @@ image() {
   put_debian
   put_binary usr/bin/talus
   put usr/share/doc/talus/LICENSE <"$checkout/LICENSE"
+  put_licenses usr/share/doc/talus
   echo 'talus:x:65532:65532::/data:/nonexistent' | put etc/passwd
   rm -f "$out/talus-$VERSION-$ARCH.image.tar"
   "${buildah[@]}" build --quiet --isolation chroot --format docker --arch "$ARCH" --timestamp "$SOURCE_DATE_EPOCH" \

@@ -16,7 +16,7 @@ DEBIAN := $(CACHE)/debian-12
 .PHONY: tarball deb rpm image arm64 release test-packages
 
 tarball deb rpm image: $(BUILDS)
-	$(call install,binutils g++ gettext-base $(NEEDS_$@))
+	$(call install,binutils g++ gettext-base python3 $(NEEDS_$@))
 	conf/package/build.sh $@ $(OUT) $(BINARIES)
 NEEDS_rpm := rpm
 NEEDS_image := buildah
