@@ -164,6 +164,12 @@ impl Cache {
         drop(old);
     }
 
+    /// Forgets the row that has the same key as this one.
+    pub fn remove(&self, owner: Owner, hash: u64, row: &Row) {
+        let (mut part, hash) = self.part(owner, hash);
+        part.remove(owner, hash, row);
+    }
+
     /// Forgets every row of a store.
     pub fn forget(&self, store: u32) {
         for part in &self.parts {

@@ -225,9 +225,12 @@ impl Core {
     /// Makes the cache agree with what a drain has written.
     pub fn settle(&self, column: Column, row_hash: u64, row: &Row) {
         debug_assert_eq!(row_hash, hash(row.key()));
-        // All that is written passes through the backlog, and would push out what is read.
-        if column != Column::System || row.key()[0] != BACKLOG_TAG {
-            self.cache.put(Owner::new(self.id, column), row_hash, row);
+        let owner = Owner::new(self.id, column);
+        match column {
+            // All that is written passes through the backlog, and would push out what is read.
+            Column::System if row.key()[0] == BACKLOG_TAG => {}
+            Column::Meta if self.options.is_loading => self.cache.remove(owner, row_hash, row),
+            _ => self.cache.put(owner, row_hash, row),
         }
     }
 

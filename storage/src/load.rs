@@ -1,8 +1,8 @@
 //! Loading: a store that takes much at once, while nobody waits for what is read from it.
 //!
 //! Keys come in any order, so every flushed file overlaps all others, and to keep few of them means to rewrite all
-//! again and again. Here they pile up, and are merged once. Meanwhile a large filter tells that a key is new, so that
-//! hardly anybody looks into them.
+//! again and again. Here they pile up, uncompressed, and are merged once. Meanwhile a large filter tells that a key is
+//! new, so that hardly anybody looks into them.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -21,16 +21,11 @@ const BUDGET: Budget = Budget {
 };
 
 impl Store {
-    /// Like [`Store::open`], with memory of its own. It may take twice the room of its data on the disk,
-    /// and fails if that is full.
+    /// Like [`Store::open`], with memory of its own. Until the end it needs room for its data once more,
+    /// uncompressed, and fails if the disk is full.
     pub fn open_for_loading(dir: &Path) -> Result<Arc<Self>> {
-        let options = Options {
-            memtable_bytes: BUDGET.memtables / 2,
-            waits_for_room: false,
-            overlapping_files_max: 64,
-            threads_per_compaction: std::thread::available_parallelism().map_or(1, usize::from),
-            ..Options::default()
-        };
+        let (memtable_bytes, usual) = (BUDGET.memtables / 2, Options::default());
+        let options = Options { is_loading: true, waits_for_room: false, memtable_bytes, ..usual };
         Self::open(dir, &options, &Shared::of(BUDGET))
     }
 

@@ -51,10 +51,8 @@ pub struct Options {
     pub waits_for_room: bool,
     /// Size of one memtable.
     pub memtable_bytes: usize,
-    /// So many flushed files pile up before they are merged. A lookup may have to ask each of them.
-    pub overlapping_files_max: usize,
-    /// Among how many threads that is divided.
-    pub threads_per_compaction: usize,
+    /// Whether it is [being loaded](crate::Store::open_for_loading): writes are cheap then, and reads are not.
+    pub is_loading: bool,
 }
 
 impl Default for Options {
@@ -67,8 +65,7 @@ impl Default for Options {
             background: true,
             waits_for_room: true,
             memtable_bytes: 32 * MIB,
-            overlapping_files_max: 4,
-            threads_per_compaction: 1,
+            is_loading: false,
         }
     }
 }

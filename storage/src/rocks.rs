@@ -13,6 +13,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::available_parallelism;
 
 use arc_swap::ArcSwap;
 use rocksdb::checkpoint::Checkpoint;
@@ -407,7 +408,6 @@ fn database(options: &Options, shared: &Shared) -> rocksdb::Options {
     db.set_paranoid_checks(true);
     db.set_write_buffer_manager(&shared.memtables);
     db.set_max_background_jobs(2);
-    db.set_max_subcompactions(options.threads_per_compaction as u32);
     db.set_bytes_per_sync(1 << 20);
     db.set_max_open_files(OPEN_FILES_MAX as i32);
     db.set_stats_dump_period_sec(0);
@@ -415,6 +415,9 @@ fn database(options: &Options, shared: &Shared) -> rocksdb::Options {
     db.set_manifest_preallocation_size(64 << 10);
     db.set_max_manifest_file_size(4 << 20);
     db.set_max_total_wal_size(options.memtable_bytes as u64);
+    if options.is_loading {
+        db.set_max_subcompactions(available_parallelism().map_or(1, |cores| cores.get() as u32));
+    }
     db
 }
 
@@ -450,11 +453,7 @@ fn family(
     family.set_target_file_size_base(32 << 20);
     // Every few flushes rewrite the first level, so it is small where they are.
     let flushed = options.memtable_bytes.min(shared.budget().memtables / 2).max(1 << 20);
-    let files = options.overlapping_files_max;
-    family.set_max_bytes_for_level_base((2 * files * flushed) as u64);
-    family.set_level_zero_file_num_compaction_trigger(files as i32);
-    family.set_level_zero_slowdown_writes_trigger(files as i32 + 16);
-    family.set_level_zero_stop_writes_trigger(files as i32 + 32);
+    family.set_max_bytes_for_level_base(8 * flushed as u64);
     family.add_compact_on_deletion_collector_factory(1024, 512, 0.5);
     if has_pages {
         family.set_merge_operator(c"talus.pages", collections::merge, collections::join_edits);
@@ -462,7 +461,21 @@ fn family(
     if name != Column::System.name() && name != DEFAULT {
         family.set_compaction_filter_factory(DropDeadSpaces::new(dead.clone()));
     }
+    if options.is_loading {
+        let_files_pile_up(&mut family, flushed);
+    }
     family
+}
+
+/// Up to a limit: a lookup may have to ask each of them.
+fn let_files_pile_up(family: &mut rocksdb::Options, file_bytes: usize) {
+    const FILES: i32 = 64;
+    family.set_level_zero_file_num_compaction_trigger(FILES);
+    family.set_level_zero_slowdown_writes_trigger(FILES * 3 / 2);
+    family.set_level_zero_stop_writes_trigger(FILES * 2);
+    family.set_max_bytes_for_level_base(2 * FILES as u64 * file_bytes as u64);
+    family.set_compression_type(DBCompressionType::None);
+    family.set_memtable_prefix_bloom_ratio(0.0);
 }
 
 fn blocks(shared: &Shared, bytes: usize) -> BlockBasedOptions {

@@ -646,6 +646,7 @@ fn what_is_loaded_piles_up_and_is_merged_once() {
             (0..100).for_each(|key| set(txn, &format!("{round}:{key}"), "v", Some(5000)));
         });
         store.flush().expect("flushes");
+        assert_eq!(get(&store, 0, "last"), Some(round.to_string()));
     }
     assert_eq!(files_by_level(&store)[1..], [0; 6]);
     let digest = store.digest().expect("reads");

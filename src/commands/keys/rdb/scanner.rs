@@ -16,6 +16,7 @@ use super::{FOOTER_BYTES, Output, STREAM_1, STREAM_3, STREAM_4, STREAM_5, crc64}
 
 /// Beside the longest string, so much may be kept.
 const SLACK_BYTES: u64 = 1 << 20;
+const COPIED_BYTES_MAX: usize = 4 << 10;
 
 pub struct Scanner<R> {
     input: R,
@@ -41,8 +42,13 @@ impl<R: BufRead> Scanner<R> {
 
     /// All that was read since it was last taken or forgotten.
     pub fn take(&mut self) -> Bytes {
-        self.weight = 0;
-        std::mem::take(&mut self.kept).into()
+        // To copy a little costs less than to grow new room, step by step.
+        let taken = match self.kept.capacity() {
+            ..=COPIED_BYTES_MAX => Bytes::copy_from_slice(&self.kept),
+            _ => std::mem::take(&mut self.kept).into(),
+        };
+        self.forget();
+        taken
     }
 
     pub fn forget(&mut self) {
