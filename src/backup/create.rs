@@ -47,21 +47,34 @@ impl Repository {
     /// Makes a backup of a checkpoint, which is of no use afterwards.
     ///
     /// # Errors
-    /// When the location fails, or another backup is finished first; then there is none of this checkpoint.
+    /// When the location fails, or another backup is finished first.
     pub async fn create(&self, mut checkpoint: Checkpoint, meter: &Meter) -> Result<BackupId> {
         let base = self.backups().await?.pop();
         // Whatever the clocks of two nodes say.
         let earliest = base.map_or(0, |base| base.id.time_ms.saturating_add(1));
         checkpoint.id.time_ms = checkpoint.id.time_ms.max(earliest);
-        let written = self.write(&checkpoint, base, meter).await;
+        let id = checkpoint.id;
+        let written = match self.write_files(&checkpoint, base, meter).await {
+            Ok(manifest) => {
+                // If this fails it may yet arrive, so its files must stay.
+                self.location.put_json(&self.name(BACKUPS, id), &manifest).await?;
+                self.check_next_after(base, id).await
+            }
+            Err(error) => Err(error),
+        };
         if written.is_err() {
             // What stays is pruned after a later backup.
-            let _ = self.withdraw(checkpoint.id).await;
+            let _ = self.withdraw(id).await;
         }
-        written.map(|()| checkpoint.id)
+        written.map(|()| id)
     }
 
-    async fn write(&self, of: &Checkpoint, base: Option<Backup>, meter: &Meter) -> Result<()> {
+    async fn write_files(
+        &self,
+        of: &Checkpoint,
+        base: Option<Backup>,
+        meter: &Meter,
+    ) -> Result<Manifest> {
         let (id, mut stored) = (of.id, self.shared_files(base).await?);
         let mut files = on_disk(&of.dir, move |dir| files_in(dir, id)).await?;
         let mut lacking = Vec::new();
@@ -77,8 +90,10 @@ impl Repository {
             chunks.buffered(REQUESTS_MAX).try_collect::<()>().await?;
         }
         // Only now: opening a checkpoint changes its files.
-        let manifest = Manifest { digest: digest_in(&of.dir).await?, files };
-        self.location.put_json(&self.name(BACKUPS, id), &manifest).await?;
+        Ok(Manifest { digest: digest_in(&of.dir).await?, files })
+    }
+
+    async fn check_next_after(&self, base: Option<Backup>, id: BackupId) -> Result<()> {
         let newest = self.backups().await?.into_iter().map(|it| it.id).rfind(|it| *it != id);
         if newest == base.map(|base| base.id) { Ok(()) } else { Err(Error::Overtaken) }
     }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use object_store::aws::AmazonS3Builder;
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
@@ -32,14 +32,16 @@ const OBJECT_BYTES_MAX: u64 = raft::COMMAND_BYTES_MAX as u64 + (64 << 20);
 const ANSWER_MAX: Duration = Duration::from_secs(300);
 /// Requests at a time, with those that were given up: each that hangs keeps a thread.
 const UNANSWERED_MAX: usize = 32;
-/// Objects that one request deletes.
-const DELETED_MAX: usize = 1000;
+/// Objects that one request lists or deletes.
+const NAMES_MAX: usize = 1000;
+
+type Store = Arc<dyn ObjectStore>;
 
 /// A place for backups, and the key for it. A cheap handle.
 #[derive(Clone)]
 pub struct Location {
     text: Arc<str>,
-    store: Arc<dyn ObjectStore>,
+    store: Store,
     key: Option<Arc<Key>>,
     turns: Arc<Semaphore>,
     pub(super) answer_max: Duration,
@@ -108,10 +110,19 @@ impl Location {
 
     /// The names of the objects in a folder, without that.
     pub(super) async fn list(&self, folder: &str) -> Result<Vec<String>> {
-        self.ask(folder, |store, folder| {
-            store.list(Some(&folder)).map_ok(|object| last_part(&object.location)).try_collect()
-        })
-        .await
+        let (mut rest, mut names) = (self.store.list(Some(&folder.into())), Vec::new());
+        loop {
+            let page = self.ask(folder, async move |_, _| {
+                let page: Vec<_> = rest.by_ref().take(NAMES_MAX).try_collect().await?;
+                Ok((page, rest))
+            });
+            let (page, later) = page.await?;
+            names.extend(page.iter().map(|object| last_part(&object.location)));
+            if page.len() < NAMES_MAX {
+                return Ok(names);
+            }
+            rest = later;
+        }
     }
 
     /// The folders at the top.
@@ -122,7 +133,7 @@ impl Location {
 
     /// Removes objects of a folder, as far as they are there.
     pub(super) async fn delete(&self, folder: &str, names: Vec<String>) -> Result<()> {
-        for some in names.chunks(DELETED_MAX) {
+        for some in names.chunks(NAMES_MAX) {
             let some = Vec::from_iter(some.iter().map(|name| format!("{folder}/{name}").into()));
             self.ask(folder, |store, _| delete(store, some)).await?;
         }
@@ -130,19 +141,16 @@ impl Location {
     }
 
     /// Makes a request about an object or a folder.
-    async fn ask<
+    async fn ask<T, F>(&self, name: &str, request: impl FnOnce(Store, Name) -> F) -> Result<T>
+    where
         T: Send + 'static,
         F: Future<Output = object_store::Result<T>> + Send + 'static,
-    >(
-        &self,
-        name: &str,
-        request: impl FnOnce(Arc<dyn ObjectStore>, Name) -> F,
-    ) -> Result<T> {
+    {
         let answer = async {
             let turn = Arc::clone(&self.turns).acquire_owned().await;
             let answer = request(Arc::clone(&self.store), name.into());
             // A task of its own keeps the turn when nobody waits any more.
-            joined(tokio::spawn(async { (answer.await, turn).0 })).await
+            joined(tokio::spawn(answer.inspect(|_| drop(turn)))).await
         };
         let Ok(answer) = tokio::time::timeout(self.answer_max, answer).await else {
             let why = format!("no answer within {}", humantime::format_duration(self.answer_max));
@@ -168,7 +176,7 @@ impl std::fmt::Display for Location {
     }
 }
 
-async fn delete(store: Arc<dyn ObjectStore>, names: Vec<Name>) -> object_store::Result<()> {
+async fn delete(store: Store, names: Vec<Name>) -> object_store::Result<()> {
     let mut deleted = store.delete_stream(stream::iter(names).map(Ok).boxed());
     while let Some(outcome) = deleted.next().await {
         match outcome {
@@ -179,7 +187,7 @@ async fn delete(store: Arc<dyn ObjectStore>, names: Vec<Name>) -> object_store::
     Ok(())
 }
 
-type Opened = Result<Arc<dyn ObjectStore>, Box<dyn std::error::Error>>;
+type Opened = Result<Store, Box<dyn std::error::Error>>;
 
 fn directory(path: &str) -> Opened {
     let path = std::path::absolute(path)?;

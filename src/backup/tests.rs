@@ -323,3 +323,15 @@ async fn a_directory_that_hangs_is_given_up() {
     std::fs::File::options().write(true).open(pipe).unwrap();
     assert!(found.unwrap_err().to_string().ends_with("object: no answer within 100ms"));
 }
+
+#[tokio::test]
+async fn a_folder_is_listed_and_emptied_beyond_one_request() {
+    let dir = tempfile::tempdir().unwrap();
+    let location = Location::new(dir.path().to_str().unwrap(), None).unwrap();
+    std::fs::create_dir(dir.path().join(LOG)).unwrap();
+    (0..2000).for_each(|it| std::fs::write(dir.path().join(format!("{LOG}/{it}")), "").unwrap());
+    let names = location.list(LOG).await.unwrap();
+    assert_eq!(names.len(), 2000);
+    location.delete(LOG, names).await.unwrap();
+    assert_eq!(location.list(LOG).await, Ok(Vec::new()));
+}

@@ -118,7 +118,12 @@ fn show(bar: &ProgressBar, (done, total): (u64, u64)) {
 fn block_on(work: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
     // Its threads have the stack that applying the log needs.
     let runtime = raft::runtime(1);
-    runtime.map_err(|error| Failure::new(format!("cannot start threads: {error}")))?.block_on(work)
+    let runtime =
+        runtime.map_err(|error| Failure::new(format!("cannot start threads: {error}")))?;
+    let outcome = runtime.block_on(work);
+    // One of them may hang at the location.
+    runtime.shutdown_timeout(Duration::from_secs(5));
+    outcome
 }
 
 fn seconds(text: &str) -> Result<NonZeroU64, String> {
