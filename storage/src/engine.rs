@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::row::Column;
 use crate::store::Store;
 
-const LEVELS: usize = 7;
+pub(crate) const LEVELS: usize = 7;
 
 /// One level of files.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -7,8 +7,10 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::error::Result;
+use crate::engine::LEVELS;
+use crate::error::{Fault, Result};
 use crate::options::{Budget, MIB, Options, Shared};
+use crate::row::Column;
 use crate::store::Store;
 
 /// 0.7 GiB in all. The filter is good for 64 million keys; with more, files are asked more and more often.
@@ -32,8 +34,12 @@ impl Store {
     /// Merges all files and [closes](Self::close) it: whoever opens it next finds nothing to compact.
     pub fn end_loading(&self) -> Result<()> {
         self.flush()?;
-        // If that fails, so does the next flush.
-        self.core.rocks.merge_files();
-        self.close()
+        let rocks = &self.core.rocks;
+        Column::ALL.into_iter().for_each(|column| _ = rocks.compact(column, &(0..u8::MAX)));
+        self.close()?;
+        // The binding does not tell what has become of a compaction.
+        let is_merged = rocks.files().all(|(level, _)| level == LEVELS - 1);
+        let why = "the files could not be merged; is the disk full?";
+        if is_merged { Ok(()) } else { Err(Fault::Stopped(why.into()).into()) }
     }
 }

@@ -276,15 +276,6 @@ impl Rocks {
         failures() == before
     }
 
-    /// Merges the files of each column family into its last level.
-    pub fn merge_files(&self) {
-        let mut options = CompactOptions::default();
-        options.set_bottommost_level_compaction(BottommostLevelCompaction::Skip);
-        for name in FAMILIES {
-            self.db.compact_range_cf_opt(self.named(name), None::<&[u8]>, None::<&[u8]>, &options);
-        }
-    }
-
     /// Has RocksDB begin no compactions by itself, or do so again. Without them it slows no writes down.
     pub fn pause_compactions(&self, is_paused: bool) {
         let option = [("disable_auto_compactions", if is_paused { "true" } else { "false" })];
@@ -467,12 +458,14 @@ fn family(
     family
 }
 
-/// Up to a limit: a lookup may have to ask each of them.
+/// They are merged now and then, for a lookup may have to ask each. Writes never wait for that, which may lack room.
 fn let_files_pile_up(family: &mut rocksdb::Options, file_bytes: usize) {
     const FILES: i32 = 64;
     family.set_level_zero_file_num_compaction_trigger(FILES);
-    family.set_level_zero_slowdown_writes_trigger(FILES * 3 / 2);
-    family.set_level_zero_stop_writes_trigger(FILES * 2);
+    family.set_level_zero_slowdown_writes_trigger(1 << 30);
+    family.set_level_zero_stop_writes_trigger(1 << 30);
+    family.set_soft_pending_compaction_bytes_limit(0);
+    family.set_hard_pending_compaction_bytes_limit(0);
     family.set_max_bytes_for_level_base(2 * FILES as u64 * file_bytes as u64);
     family.set_compression_type(DBCompressionType::None);
     family.set_memtable_prefix_bloom_ratio(0.0);

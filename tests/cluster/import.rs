@@ -98,12 +98,17 @@ fn a_full_disk_ends_an_import_into_a_directory() {
     let fill = "for key = 1, 50000 do redis.call('SET', key, redis.sha1hex(key)) end";
     source.client().request(&["EVAL", fill, "0"]).unwrap();
     assert_eq!(source.say("SAVE"), "OK");
-    let script = "mount -t tmpfs -o size=1m none $1 && timeout 60 $0 import rdb $2 --data-dir $1/d";
-    let mut import = Command::new("unshare");
-    import.args(["--mount", "sh", "-c", script, env!("CARGO_BIN_EXE_talus")]);
-    let ended = import.arg(disk.path()).arg(source.path("dump.rdb")).output().unwrap();
-    let said = String::from_utf8_lossy(&ended.stderr);
-    assert!(ended.status.code() == Some(1) && said.contains("No space left"), "{said}");
+    // The second has room for the data, but not for merging it.
+    for (size, why) in [("1m", "No space left"), ("4m", "could not be merged")] {
+        let script =
+            "mount -t tmpfs -o size=$3 none $1 && timeout 60 $0 import rdb $2 --data-dir $1/d";
+        let mut import = Command::new("unshare");
+        import.args(["--mount", "sh", "-c", script, env!("CARGO_BIN_EXE_talus")]);
+        let ended =
+            import.arg(disk.path()).args([&source.path("dump.rdb"), size]).output().unwrap();
+        let said = String::from_utf8_lossy(&ended.stderr);
+        assert!(ended.status.code() == Some(1) && said.contains(why), "{size}: {said}");
+    }
 }
 
 #[test]
