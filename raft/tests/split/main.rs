@@ -77,7 +77,7 @@ tests! {
     numbered_writes_apply_once_through_any_node: holds(NUMBERED);
 
     a_late_cancel_takes_the_slot_back: breaks(FORWARDING, Rule::InTurn, Law::OneOwner);
-    two_shards_serve_one_slot: breaks(FORWARDING, Rule::CheckRange, Law::OneOwner);
+    two_shards_serve_one_slot: breaks(FORWARDING, Rule::CheckRange, Law::NothingLost);
     a_child_has_the_parents_older_state: breaks(FORWARDING, Rule::CopyApplied, Law::NothingLost);
     a_child_is_listed_without_files: breaks(FORWARDING, Rule::ListLast, Law::CanEnd);
     a_parent_is_durable_before_its_child: breaks(FORWARDING, Rule::BirthFirst, Law::CanEnd);

@@ -293,7 +293,8 @@ impl World {
         let Some(batch) = self.forwarders[from].unanswered else { return };
         let answer = if batch.to == Shard::Parent {
             let mut parent = self.parent();
-            let answer = parent.data.apply(batch, parent.serves(scenario), scenario);
+            let serves = parent.owns() || !scenario.has(Rule::CheckRange);
+            let answer = parent.data.apply(batch, serves, scenario);
             self.append(parent);
             answer
         } else {

@@ -7,7 +7,7 @@
 //! * Logs only grow. An entry that changes nothing is left out, which keeps the world finite.
 //! * A replica of the child has applied the child's whole log to the store that it began with.
 
-use crate::rules::{Law, Rule, Scenario};
+use crate::rules::{Law, Scenario};
 use crate::writes::{Batch, Data, FORWARDERS, Forwarder};
 
 /// Three voters at most, and a spare.
@@ -38,11 +38,6 @@ impl Parent {
     /// Whether the slot is in its range.
     pub fn owns(&self) -> bool {
         !matches!(self.phase, Phase::Pending | Phase::Done)
-    }
-
-    /// Whether it applies a write to the slot.
-    pub fn serves(&self, scenario: &Scenario) -> bool {
-        self.owns() || !scenario.has(Rule::CheckRange)
     }
 }
 
@@ -174,7 +169,7 @@ impl World {
     /// The laws that one state can break.
     pub fn check(&self, scenario: &Scenario) -> Result<(), Law> {
         let parent = self.parent();
-        if parent.serves(scenario) && self.child_commits() {
+        if parent.owns() && self.child_commits() {
             return Err(Law::OneOwner);
         }
         if parent.owns() {
