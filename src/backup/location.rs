@@ -3,7 +3,8 @@
 //! Credentials of object stores come from the environment, as for their own tools, and are in no message.
 //!
 //! Invariants
-//! * Nobody waits for a location without limit. A request that was given up may yet be carried out.
+//! * No request is waited for without limit; one that was given up may yet be carried out. To resolve the path of a
+//!   directory, once, has no limit.
 
 use std::path::Path;
 use std::sync::Arc;

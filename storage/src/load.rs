@@ -13,7 +13,7 @@ use crate::options::{Budget, MIB, Options, Shared};
 use crate::row::Column;
 use crate::store::Store;
 
-/// 0.7 GiB in all. The filter is good for 64 million keys; with more, files are asked more and more often.
+/// 0.7 GiB in all. The filter is sized for 64 million keys; with more, files are asked more and more often.
 const BUDGET: Budget = Budget {
     dirty: 32 * MIB,
     rows: 32 * MIB,
