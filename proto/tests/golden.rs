@@ -197,6 +197,7 @@ fn probes() {
         members,
         matched,
         priority: None,
+        leads: vec![],
     };
     check("node.ProbeReply", reply);
     check("node.ProbeReply-priority", node::ProbeReply { priority: Some(0), ..Default::default() });
@@ -283,6 +284,42 @@ fn channels() {
     let subscribed = node::Subscribed { name: text("news"), clients: 300 };
     check("node.Subscribed", subscribed.clone());
     check("node.SubscriptionsReply", node::SubscriptionsReply { subscribed: vec![subscribed] });
+}
+
+#[test]
+fn shards() {
+    check("log.Entry-split", log::Entry { split_at: Some(0), ..Default::default() });
+    check("log.Item-part", log::Item { is_part: true, ..Default::default() });
+    check("node.ProbeReply-leads", node::ProbeReply { leads: vec![1, 8193], ..Default::default() });
+    check("node.ReadRequest", node::ReadRequest { route: Some(route()), batch: text("batch") });
+    check("node.ReadReply", node::ReadReply { replies: text("+OK\r\n"), users: 300 });
+    let change = node::KeyChange {
+        db: 1,
+        key: text("key"),
+        event: "set".into(),
+        author: 2,
+        kind_before: 3,
+        kind: 4,
+        size_before: 5,
+        size: 6,
+        has_new_deadline: true,
+    };
+    let attempt = node::WaitAttempt {
+        waiter: 1,
+        node: 2,
+        incarnation: 3,
+        db: 4,
+        in_vain: vec![text("BLPOP")],
+        first_change: 5,
+        changes: 6,
+    };
+    let read = node::ScriptRead { author: 1, key: text("key") };
+    check("node.KeyChange", change.clone());
+    check("node.WaitAttempt", attempt.clone());
+    check("node.ScriptRead", read.clone());
+    let (changes, attempts, reads) = (vec![change], vec![attempt], vec![read]);
+    let (emptied, publications) = (vec![9], vec![node::Publication::default()]);
+    check("node.Changed", node::Changed { changes, emptied, publications, attempts, reads });
 }
 
 #[test]

@@ -23,8 +23,8 @@ prop_compose! {
         let requests = requests.into_iter().map(|args| log::Request { args });
         let (watches, requests) = (watches.collect(), requests.collect());
         let (waiter, author, session, sequence) = (db.into(), db.into(), db.into(), db.into());
-        let (user, wants_index) = (1, transaction);
-        log::Item { db, transaction, watches, requests, waiter, user, author, session, sequence, wants_index }
+        let (user, wants_index, is_part) = (1, transaction, !transaction);
+        log::Item { db, transaction, watches, requests, waiter, user, author, session, sequence, wants_index, is_part }
     }
 }
 
@@ -49,7 +49,8 @@ prop_compose! {
         steps_max in any::<u64>(), row_steps in any::<u64>(),
         lacks_replicas in any::<bool>(), is_full in any::<bool>(), lacks_room in any::<bool>(),
     ) -> log::Entry {
-        log::Entry { level, now_ms, seed, batches, steps_max, row_steps, lacks_replicas, is_full, lacks_room }
+        let split_at = is_full.then_some(level);
+        log::Entry { level, now_ms, seed, batches, steps_max, row_steps, lacks_replicas, is_full, lacks_room, split_at }
     }
 }
 

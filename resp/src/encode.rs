@@ -4,7 +4,8 @@
 //! the byte: a double is a string in RESP2, pairs are nested in RESP3, maps are flat in RESP2.
 //!
 //! Node adds six types to RESP3: `*-1` for a null array, `&<n>` for pairs, `@<n>` for what is told by key,
-//! `.` for a decimal, `^2` for a reply in both protocols, `?` for [`ReplyError::OutdatedUser`].
+//! `.` for a decimal, `^2` for a reply in both protocols, `?` for [`ReplyError::OutdatedUser`],
+//! and with a slot for [`ReplyError::Beyond`].
 
 use std::fmt::Write;
 
@@ -21,6 +22,9 @@ pub fn encode(reply: &Reply, protocol: Protocol, out: &mut BytesMut) {
         Reply::Simple(text) => line(b'+', text.as_bytes(), out),
         Reply::Error(ReplyError::OutdatedUser) if protocol == Protocol::Node => {
             line(b'?', b"", out)
+        }
+        Reply::Error(ReplyError::Beyond { end }) if protocol == Protocol::Node => {
+            header(b'?', i64::from(*end), out)
         }
         Reply::Error(error) => written_line(b'-', error, out),
         Reply::Integer(number) => header(b':', *number, out),

@@ -286,6 +286,12 @@ pub enum ReplyError {
     /// Keys of several slots in one request.
     #[error("CROSSSLOT Keys in request don't hash to the same slot")]
     CrossSlot,
+    /// Nothing was done: the shard has split, and the slot is in a later one. Nodes send the request on.
+    #[error("TRYAGAIN the shard has split at slot {end}; nothing was written")]
+    Beyond {
+        /// The first slot of the next shard.
+        end: u16,
+    },
     /// Nothing was done: the request was checked by users that have changed since. Nodes tell it from an error with the
     /// same text, such as a script may return.
     #[error("TRYAGAIN users were changed meanwhile; nothing was written")]

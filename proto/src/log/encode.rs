@@ -19,6 +19,7 @@ pub fn put_item(item: &Item, out: &mut BytesMut) {
         session: 0,
         sequence: 0,
         wants_index: false,
+        is_part: false,
     } = item
     else {
         return message::encode(2, item, out);
