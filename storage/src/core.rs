@@ -14,6 +14,7 @@
 //! * What RocksDB holds is the state after some applied entry: a drain writes frozen rows and the
 //!   root row that belongs to them in one batch.
 
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
@@ -29,12 +30,13 @@ use crate::drain::Signal;
 use crate::error::{Error, Fault, Result};
 use crate::filter::Filter;
 use crate::layout::BACKLOG_TAG;
-use crate::options::{Options, Shared};
+use crate::options::{Open, Options, Shared};
 use crate::overlay::Overlay;
 use crate::rocks::{Looked, Rocks};
 use crate::root::Root;
 use crate::row::{Column, Row, hash};
 use crate::scan::Cursors;
+use crate::slot::SLOTS;
 use crate::snapshot::Held;
 use crate::steps::Steps;
 use crate::table::Dirty;
@@ -105,7 +107,8 @@ pub(crate) struct Core {
     pub usage: Arc<UsageTable>,
     pub blocks: rocksdb::Cache,
     pub options: Options,
-    pub dirty_bytes_max: usize,
+    /// For all stores of this node together.
+    dirty_budget: usize,
     pub published: RwLock<Published>,
     /// Held by the one transaction there may be, and by a drain while tables change hands: what a
     /// transaction has found where it looked does not move. Keeps the room for its changes.
@@ -132,6 +135,11 @@ pub(crate) struct Core {
     /// Threads that wait for room on the disk.
     pub awaiting_room: AtomicU64,
     pub cursors: Cursors,
+    /// No key of other slots than these is left in RocksDB.
+    pub only_slots: Mutex<Range<u16>>,
+    /// Whether foreign rows were deleted that no compaction has been asked to drop yet.
+    pub has_deleted_foreign: AtomicBool,
+    open: Open,
     /// Snapshots that are being read.
     pub held: Held,
     fault: OnceLock<Error>,
@@ -144,7 +152,9 @@ impl Core {
         if let Some(value) = rocks.get(Column::System, crate::layout::ROOT_KEY)? {
             (published.root, published.applied) = Root::decode(&value)?;
         }
-        published.filter = Filter::new(shared.budget().filter, published.root.keys() == 0);
+        let filter_bytes =
+            shared.budget().filter * published.root.slots().len() / usize::from(SLOTS);
+        published.filter = Filter::new(filter_bytes, published.root.keys() == 0);
         rocks.drop_dead_spaces(&[])?;
         Ok(Self {
             id: shared.next_store(),
@@ -153,7 +163,7 @@ impl Core {
             cache: shared.rows.clone(),
             usage: shared.usage.clone(),
             blocks: shared.blocks.clone(),
-            dirty_bytes_max: options.dirty_bytes_max.unwrap_or(shared.budget().dirty),
+            dirty_budget: shared.budget().dirty,
             options,
             published: RwLock::new(published),
             writer: Mutex::default(),
@@ -170,9 +180,17 @@ impl Core {
             collections_wait: AtomicBool::new(false),
             awaiting_room: AtomicU64::new(0),
             cursors: Cursors::default(),
+            only_slots: Mutex::new(0..SLOTS),
+            has_deleted_foreign: AtomicBool::new(false),
+            open: shared.open(),
             held: Held::default(),
             fault: OnceLock::new(),
         })
+    }
+
+    /// With so many dirty bytes a drain begins.
+    pub fn dirty_bytes_max(&self) -> usize {
+        self.options.dirty_bytes_max.unwrap_or(self.dirty_budget / self.open.count())
     }
 
     /// The published state, for a reader who holds no other lock on it.

@@ -34,7 +34,7 @@ pub(crate) struct DeadValues {
     pub pending: AtomicU64,
     freed: AtomicU64,
     /// Held while one is counted as freed: drains and collections may both have been at it.
-    finishing: Mutex<()>,
+    pub finishing: Mutex<()>,
 }
 
 impl DeadValues {

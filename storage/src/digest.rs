@@ -168,7 +168,9 @@ fn hash_keys(
     let root = &snapshot.published.root;
     let view = snapshot.view(0, 0);
     let mut dbs = BTreeMap::new();
-    let [from, until] = [slots.start, slots.end].map(|slot| RowKey::slot(slot, 0));
+    let own = root.slots();
+    let bounds = [slots.start, slots.end].map(|slot| slot.clamp(own.start, own.end));
+    let [from, until] = bounds.map(|slot| RowKey::slot(slot, 0));
     let mut meta = snapshot.rows(Column::Meta, from.bytes(), Some(until.bytes()));
     while let Some((row_key, value)) = meta.item() {
         if is_cancelled.load(Ordering::Relaxed) {

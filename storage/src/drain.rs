@@ -127,7 +127,8 @@ pub(crate) fn run(core: &Arc<Core>) {
         }
         core.signal.room.notify_all();
         let is_urgent = || core.signal.is_urgent();
-        let deleted = core.delete_dead_values(is_urgent);
+        let deleted =
+            core.delete_foreign(is_urgent).and_then(|()| core.delete_dead_values(is_urgent));
         if let Err(error) = deleted.and_then(|()| core.learn_keys(&mut next_key, is_urgent)) {
             tracing::error!(%error, "housekeeping of the store failed");
             return core.fail(&error);
@@ -139,12 +140,12 @@ pub(crate) fn run(core: &Arc<Core>) {
 impl Core {
     /// Sees to it that what was just published will be drained, and waits if too much is dirty.
     pub fn after_commit(&self, dirty_bytes: usize) -> Result<()> {
-        let is_full = dirty_bytes >= self.dirty_bytes_max;
+        let is_full = dirty_bytes >= self.dirty_bytes_max();
         if !self.options.background {
             return if is_full { self.drain() } else { Ok(()) };
         }
         self.signal.notify(is_full);
-        let limit = self.dirty_bytes_max.saturating_mul(2);
+        let limit = self.dirty_bytes_max().saturating_mul(2);
         if dirty_bytes >= limit {
             self.signal.wait_for_room(|| self.read().active.bytes < limit);
         }

@@ -11,6 +11,7 @@ use crate::core::Core;
 use crate::error::Result;
 use crate::layout::{EXPIRY_TAG, RowKey, end_of, key_in, parse_expiry, space_in};
 use crate::row::{Column, Row};
+use crate::share::is_foreign;
 use crate::txn::Txn;
 
 /// The first row the index can have for a deadline.
@@ -20,7 +21,7 @@ fn index_key(deadline: Millis) -> RowKey {
 
 impl Txn<'_> {
     /// Removes keys and fields that have expired by log time, the oldest deadlines first, and returns how
-    /// many it were, with what was left of dead spaces: `limit` means that there may be more. The keys
+    /// many it were, with what was left of dead spaces and other shards: `limit` means that there may be more. The keys
     /// are in [`crate::Touched::expired`].
     pub fn sweep(&mut self, limit: usize) -> Result<usize> {
         let (db, mut left) = (self.db(), limit);
@@ -30,7 +31,8 @@ impl Txn<'_> {
             }
             let (deadline, meta) = parse_expiry(&row_key)?;
             self.state.swept_to = Some(deadline);
-            left -= match self.state.root.db_of(space_in(meta)) {
+            let root = &self.state.root;
+            left -= match root.db_of(space_in(meta)).filter(|_| !is_foreign(root, meta)) {
                 Some(db) => {
                     self.select(db);
                     // Finding a key that has expired removes it, and the index follows the header.

@@ -13,7 +13,7 @@ use crate::txn::{Found, Txn};
 impl Txn<'_> {
     /// Removes a key. `false` if there is none.
     pub fn delete(&mut self, key: &[u8]) -> Result<bool> {
-        if self.state.root.space(self.db()).is_none() {
+        if self.state.root.space(self.db()).is_none() && self.state.root.share.is_none() {
             return Ok(false);
         }
         let mut found = self.find(self.db(), key)?;

@@ -36,8 +36,8 @@ pub struct Options {
     /// Strings up to this length are kept in the row of their key, longer ones in chunks.
     pub inline_bytes_max: usize,
     /// With this many dirty bytes a drain begins, and with twice as many
-    /// [`crate::Store::commit`] waits for it. By default what [`Budget::dirty`] allows; several
-    /// stores of one node have to share that.
+    /// [`crate::Store::commit`] waits for it. By default the open stores of a node have equal
+    /// parts of [`Budget::dirty`].
     pub dirty_bytes_max: Option<usize>,
     /// When nothing has been committed for so long, a drain begins.
     pub idle_after: Duration,
@@ -79,7 +79,24 @@ pub struct Shared {
     pub(crate) readers: Readers,
     pub(crate) usage: Arc<UsageTable>,
     stores: Arc<AtomicU32>,
+    open: Arc<AtomicU32>,
     budget: Budget,
+}
+
+/// One of the stores that share a budget.
+pub(crate) struct Open(Arc<AtomicU32>);
+
+impl Open {
+    /// How many they are.
+    pub fn count(&self) -> usize {
+        self.0.load(Ordering::Relaxed) as usize
+    }
+}
+
+impl Drop for Open {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
 }
 
 /// How the memory is divided. All of it is taken as it is needed, none of it ahead.
@@ -127,6 +144,7 @@ impl Shared {
             readers: Readers::default(),
             usage: Arc::new(UsageTable::new(1, 0)),
             stores: Arc::default(),
+            open: Arc::default(),
             budget,
         }
     }
@@ -140,6 +158,12 @@ impl Shared {
     /// How the memory is divided.
     pub fn budget(&self) -> Budget {
         self.budget
+    }
+
+    /// Counts a store as open until the result is dropped.
+    pub(crate) fn open(&self) -> Open {
+        self.open.fetch_add(1, Ordering::Relaxed);
+        Open(Arc::clone(&self.open))
     }
 
     /// A number no other store of this node has had.

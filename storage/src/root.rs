@@ -8,8 +8,11 @@ use crate::Millis;
 use crate::error::{Error, Result, damaged};
 use crate::header::{Header, Kind};
 use crate::limits::Limits;
+use crate::share::Share;
 
 const FORMAT_5: u8 = 5;
+/// The same with a share before all else. Versions that know no splits refuse it.
+const FORMAT_6: u8 = 6;
 
 /// Feature level of a store to which nothing has been applied.
 pub const FIRST_LEVEL: u32 = 1;
@@ -47,6 +50,34 @@ impl Space {
         self.deadline_sum -= key.deadline.map_or(0, u128::from);
     }
 
+    /// Counts all keys of another one no more.
+    pub fn subtract_all(&mut self, other: &Self) {
+        self.kinds.iter_mut().zip(other.kinds).for_each(|(keys, fewer)| *keys -= fewer);
+        self.deadlines -= other.deadlines;
+        self.field_deadlines -= other.field_deadlines;
+        self.deadline_sum -= other.deadline_sum;
+    }
+
+    /// Appends it as the root row has it.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&self.id.to_be_bytes());
+        self.kinds.iter().for_each(|keys| out.extend_from_slice(&keys.to_be_bytes()));
+        out.extend_from_slice(&self.deadlines.to_be_bytes());
+        out.extend_from_slice(&self.field_deadlines.to_be_bytes());
+        out.extend_from_slice(&self.deadline_sum.to_be_bytes());
+    }
+
+    /// Reads that.
+    pub fn decode(reader: &mut Reader<'_>) -> Result<Self> {
+        let (id, mut kinds) = (reader.u32()?, [0; Kind::ALL.len()]);
+        for keys in &mut kinds {
+            *keys = reader.u64()?;
+        }
+        let (deadlines, field_deadlines) = (reader.u64()?, reader.u64()?);
+        let deadline_sum = u128::from_be_bytes(reader.take()?);
+        Ok(Self { id, kinds, deadlines, field_deadlines, deadline_sum })
+    }
+
     /// The mean of the deadlines of keys, if any has one.
     pub fn mean_deadline(&self) -> Option<Millis> {
         self.deadline_sum.checked_div(self.deadlines.into()).map(|mean| mean as Millis)
@@ -78,6 +109,8 @@ pub(crate) struct Root {
     pub limits: Limits,
     /// Logical databases that have a space, in order.
     pub spaces: Vec<(u32, Space)>,
+    /// Its slots, once it has been through a split.
+    pub share: Option<Share>,
 }
 
 impl Default for Root {
@@ -90,6 +123,7 @@ impl Default for Root {
             hash_seed: 0,
             limits: Limits::default(),
             spaces: Vec::new(),
+            share: None,
         }
     }
 }
@@ -151,7 +185,9 @@ impl Root {
 
     /// The value of the root row.
     pub fn encode(&self, applied: Option<&Bytes>) -> Vec<u8> {
-        let mut out = vec![FORMAT_5];
+        let mut out = vec![if self.share.is_some() { FORMAT_6 } else { FORMAT_5 }];
+        let slots = self.share.iter().flat_map(|share| [share.own, share.counted]).flatten();
+        out.extend(slots.flat_map(u16::to_be_bytes));
         out.extend_from_slice(&self.level.to_be_bytes());
         out.extend_from_slice(&self.log_time.to_be_bytes());
         out.extend_from_slice(&self.next_space.to_be_bytes());
@@ -163,11 +199,7 @@ impl Root {
         out.extend_from_slice(&(self.spaces.len() as u32).to_be_bytes());
         for (db, space) in &self.spaces {
             out.extend_from_slice(&db.to_be_bytes());
-            out.extend_from_slice(&space.id.to_be_bytes());
-            space.kinds.iter().for_each(|keys| out.extend_from_slice(&keys.to_be_bytes()));
-            out.extend_from_slice(&space.deadlines.to_be_bytes());
-            out.extend_from_slice(&space.field_deadlines.to_be_bytes());
-            out.extend_from_slice(&space.deadline_sum.to_be_bytes());
+            space.encode(&mut out);
         }
         out.push(u8::from(applied.is_some()));
         out.extend_from_slice(applied.map_or(&[], |applied| applied.as_ref()));
@@ -177,9 +209,11 @@ impl Root {
     /// Reads the value of the root row: the root, and the applied record.
     pub fn decode(value: &[u8]) -> Result<(Self, Option<Bytes>)> {
         let mut reader = Reader(value);
-        if reader.take::<1>()? != [FORMAT_5] {
-            return Err(damaged("root row", format!("first byte {:#04x}", value[0])));
-        }
+        let share = match reader.take()? {
+            [FORMAT_5] => None,
+            [FORMAT_6] => Some(Share { own: reader.slots()?, counted: reader.slots()? }),
+            [first] => return Err(damaged("root row", format!("first byte {first:#04x}"))),
+        };
         let mut root = Self {
             level: reader.u32()?,
             log_time: reader.u64()?,
@@ -188,18 +222,10 @@ impl Root {
             hash_seed: reader.u64()?,
             limits: reader.limits()?,
             spaces: Vec::new(),
+            share,
         };
         for _ in 0..reader.u32()? {
-            let db = reader.u32()?;
-            let id = reader.u32()?;
-            let mut kinds = [0; Kind::ALL.len()];
-            for keys in &mut kinds {
-                *keys = reader.u64()?;
-            }
-            let (deadlines, field_deadlines) = (reader.u64()?, reader.u64()?);
-            let deadline_sum = u128::from_be_bytes(reader.take()?);
-            let space = Space { id, kinds, deadlines, field_deadlines, deadline_sum };
-            root.spaces.push((db, space));
+            root.spaces.push((reader.u32()?, Space::decode(&mut reader)?));
         }
         let applied = match reader.take::<1>()? {
             [0] => None,
@@ -209,7 +235,8 @@ impl Root {
     }
 }
 
-struct Reader<'a>(&'a [u8]);
+/// What is left of the root row.
+pub(crate) struct Reader<'a>(pub &'a [u8]);
 
 impl Reader<'_> {
     fn take<const N: usize>(&mut self) -> Result<[u8; N]> {
@@ -217,6 +244,10 @@ impl Reader<'_> {
             self.0.split_first_chunk().ok_or_else(|| damaged("root row", "cut short"))?;
         self.0 = rest;
         Ok(*head)
+    }
+
+    fn slots(&mut self) -> Result<[u16; 2]> {
+        Ok([self.take()?, self.take()?].map(u16::from_be_bytes))
     }
 
     fn u32(&mut self) -> Result<u32> {

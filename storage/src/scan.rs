@@ -65,10 +65,13 @@ impl View<'_> {
         count: usize,
         mut f: impl FnMut(&[u8], &Header),
     ) -> Result<u64> {
-        let Some(space) = self.space() else { return Ok(0) };
+        // Where no key is left here, the next shard goes on.
+        let end = self.slots().end;
+        let after = if end < slots.end { u64::from(end) << HASH_BITS } else { 0 };
+        let Some(space) = self.space() else { return Ok(after) };
         let start =
             self.resume(space, cursor)?.max(RowKey::slot(slots.start, space).bytes().to_vec());
-        let (mut next, mut left) = (0, count.max(1));
+        let (mut next, mut left) = (after, count.max(1));
         self.for_each_row(space, &start, |row_key, header| {
             if slot_in(row_key) >= slots.end {
                 return ControlFlow::Break(());
@@ -124,8 +127,9 @@ impl View<'_> {
             seed /= bound;
             number
         };
-        let slot = below(SLOTS.into()) as u16;
-        let skip = below(self.key_count() / u64::from(SLOTS) + 1);
+        let slots = self.slots().len().max(1) as u64;
+        let slot = self.slots().start + below(slots) as u16;
+        let skip = below(self.key_count() / slots + 1);
         let choice = below(CANDIDATES as u64) as usize;
         let mut candidates = self.some_keys(space, slot, skip)?;
         if candidates.is_empty() {
@@ -157,7 +161,7 @@ impl View<'_> {
         {
             return Ok(row_key);
         }
-        let slot = (cursor >> HASH_BITS) as u16 % SLOTS;
+        let slot = slot_of_cursor(cursor);
         let start = RowKey::slot(slot, space);
         let mut found = None;
         if cursor != 0 {
@@ -175,14 +179,17 @@ impl View<'_> {
     /// Calls `f` with the rows of a space from `start` on, dead or alive, until it breaks. By the budget
     /// each slot in between costs a seek, as if all had rows of other databases: those that died are gone
     /// on one node and still there on another.
-    fn for_each_row<W: Into<Walk>>(
+    pub(crate) fn for_each_row<W: Into<Walk>>(
         &self,
         space: u32,
         start: &[u8],
         mut f: impl FnMut(&[u8], &Header) -> W,
     ) -> Result<()> {
         self.steps().spend_by_rule(WALK)?;
-        let mut rows = self.ordered(Column::Meta, start, None)?;
+        let own = self.slots();
+        let [first, until] = [(own.start, space), (own.end, 0)].map(|it| RowKey::slot(it.0, it.1));
+        let start = start.max(first.bytes()).min(until.bytes());
+        let mut rows = self.ordered(Column::Meta, start, Some(until.bytes()))?;
         let mut reached = slot_in(start);
         let seek = |rows: &mut Ordered<'_>, slot: u16, name: &[u8]| {
             self.steps().spend(SEEK + name.len() as u64)?;
@@ -207,8 +214,13 @@ impl View<'_> {
                 rows.seek(RowKey::slot(next_slot, space).bytes())?;
             }
         }
-        self.steps().spend_by_rule(SEEK * u64::from(SLOTS - reached))
+        self.steps().spend_by_rule(SEEK * u64::from(own.end - reached))
     }
+}
+
+/// The slot in which a scan goes on.
+pub fn slot_of_cursor(cursor: u64) -> u16 {
+    (cursor >> HASH_BITS) as u16 % SLOTS
 }
 
 /// The cursor after a row: never 0, which is the start.

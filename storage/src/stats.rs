@@ -57,7 +57,47 @@ pub struct Stats {
     pub is_compacting: bool,
 }
 
+impl DbStats {
+    /// Adds those of a database to a list that is in order.
+    pub fn add_to(self, all: &mut Vec<Self>) {
+        let at = all.partition_point(|other| other.db < self.db);
+        let Some(sum) = all.get_mut(at).filter(|other| other.db == self.db) else {
+            return all.insert(at, self);
+        };
+        let weighed =
+            |it: &Self| u128::from(it.mean_deadline.unwrap_or(0)) * u128::from(it.deadlines);
+        let mean =
+            (weighed(sum) + weighed(&self)).checked_div((sum.deadlines + self.deadlines).into());
+        sum.mean_deadline = mean.map(|mean| mean as Millis);
+        sum.keys += self.keys;
+        sum.kinds.iter_mut().zip(self.kinds).for_each(|(sum, (_, keys))| sum.1 += keys);
+        sum.deadlines += self.deadlines;
+        sum.field_deadlines += self.field_deadlines;
+    }
+}
+
 impl Stats {
+    /// Adds those of another store of this node.
+    pub fn add(&mut self, other: &Self) {
+        other.dbs.iter().for_each(|db| db.add_to(&mut self.dbs));
+        self.dirty_bytes += other.dirty_bytes;
+        self.dirty_rows += other.dirty_rows;
+        self.memtable_bytes += other.memtable_bytes;
+        self.file_bytes += other.file_bytes;
+        self.live_file_bytes += other.live_file_bytes;
+        self.rocks_reads += other.rocks_reads;
+        self.commits += other.commits;
+        self.drains += other.drains;
+        self.drained_rows += other.drained_rows;
+        self.expired += other.expired;
+        self.is_compacting |= other.is_compacting;
+    }
+
+    /// Keys of all databases.
+    pub fn keys(&self) -> u64 {
+        self.dbs.iter().map(|db| db.keys).sum()
+    }
+
     /// The size of the data, in files and on its way there. What was deleted counts until it is compacted.
     pub fn data_bytes(&self) -> u64 {
         self.live_file_bytes + self.memtable_bytes + self.dirty_bytes

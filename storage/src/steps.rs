@@ -69,6 +69,7 @@ pub struct Steps {
     allowance: Cell<i64>,
     spares_files: Cell<bool>,
     left: RefCell<Option<RowInFile>>,
+    met_foreign: Cell<bool>,
     row_price: Cell<u64>,
     lookups: Cell<u64>,
     /// The rows that the request has paid for.
@@ -99,6 +100,7 @@ impl Default for Steps {
             allowance: Cell::new(UNLIMITED),
             spares_files: Cell::default(),
             left: RefCell::default(),
+            met_foreign: Cell::default(),
             row_price: Cell::default(),
             lookups: Cell::default(),
             paid: RefCell::default(),
@@ -178,6 +180,15 @@ impl Steps {
     /// The row at which the work ended, if that is why it did.
     pub fn left(&self) -> Option<RowInFile> {
         self.left.take()
+    }
+
+    /// Whether a key of another shard was looked for since this was last asked. Then the answer is worth nothing.
+    pub fn met_foreign(&self) -> bool {
+        self.met_foreign.take()
+    }
+
+    pub(crate) fn note_foreign(&self) {
+        self.met_foreign.set(true);
     }
 
     /// What is left of the budget.

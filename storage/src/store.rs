@@ -116,7 +116,7 @@ impl Store {
 
     /// Whether a commit now would not wait for a drain.
     pub fn has_room(&self) -> bool {
-        self.core.read().active.bytes < self.core.dirty_bytes_max
+        self.core.read().active.bytes < self.core.dirty_bytes_max()
     }
 
     /// Brings everything committed so far to RocksDB, in one batch with its applied record.

@@ -54,7 +54,8 @@ pub struct Message {
 pub struct Change {
     /// The database of the key.
     pub db: u32,
-    key: Range<usize>,
+    /// Where [`Touched`] keeps it.
+    pub key: Range<usize>,
     /// What happened, by the name that Redis gives it, such as `lpush`; empty where that tells nobody.
     pub event: &'static str,
     /// See [`crate::Txn::set_author`].
@@ -106,6 +107,12 @@ impl Touched {
     pub fn expired(&self) -> impl Iterator<Item = (u32, &[u8])> {
         let expired = self.changes().filter(|(_, change)| change.event == EXPIRED);
         expired.map(|(key, change)| (change.db, key))
+    }
+
+    /// Adds a change that was made elsewhere.
+    pub fn push(&mut self, key: &[u8], change: Change) {
+        let key = self.keep(key);
+        self.changes.push(Change { key, ..change });
     }
 
     /// Begins an event, and returns the one before.

@@ -20,13 +20,14 @@ use rand::SeedableRng;
 use crate::Millis;
 use crate::collections::{Pages, pages_of_short_stream, whole_page};
 use crate::core::{Core, Published};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::header::{Entry, Header};
 use crate::layout::{Home, RowKey, key_in};
 use crate::limits::{Limit, Limits};
 use crate::overlay::Overlay;
 use crate::root::{Root, Space};
 use crate::row::{Column, Row, hash};
+use crate::share::is_foreign;
 use crate::steps::{self, RowId, Steps};
 use crate::touched::{EXPIRED, Mark, Message, Touched};
 use crate::view::View;
@@ -372,6 +373,11 @@ impl<'s> Txn<'s> {
         self.steps.spend(steps::KEY)?;
         let space = self.state.root.space_or_new(db)?.id;
         let meta = RowKey::meta(space, key);
+        if is_foreign(&self.state.root, meta.bytes()) {
+            self.steps.note_foreign();
+            // The one error that no script can catch.
+            return Err(Error::TooMuch);
+        }
         let hash = hash(meta.bytes());
         self.core.usage.prefetch(hash);
         self.steps.pay_for(|| RowId::Key(hash))?;

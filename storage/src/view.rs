@@ -30,6 +30,7 @@ use crate::ordered::Ordered;
 use crate::overlay::Overlay;
 use crate::root::{Root, Space};
 use crate::row::{Column, Row, hash};
+use crate::share::is_foreign;
 use crate::snapshot::Snapshot;
 use crate::steps::{self, RowId, Steps};
 use crate::txn::Txn;
@@ -338,8 +339,14 @@ impl<'a> View<'a> {
 
     fn find(&self, key: &[u8], is_use: bool) -> Result<Option<(Row, Entry)>> {
         self.steps().spend(steps::KEY)?;
-        let Some(space) = self.space() else { return Ok(None) };
-        let meta = RowKey::meta(space, key);
+        let meta = RowKey::meta(self.space().unwrap_or_default(), key);
+        if is_foreign(self.root(), meta.bytes()) {
+            self.steps().note_foreign();
+            return Ok(None);
+        }
+        if self.space().is_none() {
+            return Ok(None);
+        }
         let hash = hash(meta.bytes());
         self.core.usage.prefetch(hash);
         self.steps().pay_for(|| RowId::Key(hash))?;
@@ -435,7 +442,7 @@ impl<'a> View<'a> {
         }
     }
 
-    fn root(&self) -> &Root {
+    pub(crate) fn root(&self) -> &Root {
         match &self.source {
             Source::Published(published) => &published.root,
             Source::Snapshot(snapshot) => &snapshot.published.root,
