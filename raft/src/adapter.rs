@@ -43,6 +43,8 @@ pub struct Adapter<S: StateMachine> {
     alone: Arc<LocalReads>,
     membership: StoredMembership,
     snapshots: Arc<Snapshots>,
+    /// Stands in until there is a snapshot.
+    pub promised: Option<SnapshotDir>,
     entries_max: usize,
     bytes_max: usize,
     on_stage: OnStage,
@@ -60,7 +62,18 @@ impl<S: StateMachine> Adapter<S> {
     ) -> Self {
         let (entries_max, bytes_max) = (options.apply_entries_max, options.apply_bytes_max);
         let membership = StoredMembership::default();
-        Self { worker, alone, membership, snapshots, entries_max, bytes_max, on_stage, tasks }
+        let promised = None;
+        Self {
+            worker,
+            alone,
+            membership,
+            snapshots,
+            promised,
+            entries_max,
+            bytes_max,
+            on_stage,
+            tasks,
+        }
     }
 
     async fn ask<T>(
@@ -211,7 +224,7 @@ impl<S: StateMachine> RaftStateMachine<Types<S>> for Adapter<S> {
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
-        let current = self.snapshots.current();
+        let current = self.snapshots.current().or_else(|| self.promised.clone());
         Ok(current.map(|dir| Snapshot { meta: dir.meta().clone(), snapshot: dir }))
     }
 }
@@ -240,6 +253,9 @@ impl<S: StateMachine> RaftSnapshotBuilder<Types<S>> for Builder<S> {
             // purged, and whoever wants one asks again.
             Err(error) if error.kind() == io::ErrorKind::StorageFull && !self.is_needed => {
                 tracing::warn!("no room for a snapshot; the log is kept until there is");
+                SnapshotDir::none()
+            }
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock && !self.is_needed => {
                 SnapshotDir::none()
             }
             built => built.inspect(|_| (self.on_stage)(Stage::SnapshotTaken, begun.elapsed()))?,

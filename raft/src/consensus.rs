@@ -25,7 +25,6 @@ use tokio::task::unconstrained;
 
 use crate::adapter::Adapter;
 use crate::error::{OpenError, SnapshotError, WriteError};
-use crate::greeting;
 use crate::keeper;
 use crate::log::ShardLog;
 use crate::machine::StateMachine;
@@ -34,17 +33,19 @@ use crate::network::{Network, Sender};
 use crate::observe::{Growth, LocalReads, Observed};
 use crate::options::{FOUNDER_MAX, Options};
 use crate::peers::Peers;
-use crate::probe::{Clock, Probes};
+use crate::probe::Probes;
 use crate::read::{Barrier, ReadError, Rounds};
 use crate::recency::Recency;
+use crate::record::Applied;
+use crate::rest::Rest;
 use crate::resume;
-use crate::snapshot::Snapshots;
+use crate::setup::{DataSetup, Setup};
 use crate::snapshot::receive::Receiver;
-use crate::speakers::Speakers;
+use crate::snapshot::{SnapshotDir, Snapshots};
 use crate::stage::{OnStage, Proposed, Stage};
 use crate::status::{self, Status};
 use crate::tasks::{Task, Tasks};
-use crate::types::{ClusterId, Command, Node, NodeId, Responder, ShardId, Types};
+use crate::types::{ClusterId, Command, Node, NodeId, Responder, ShardId, SnapshotMeta, Types};
 use crate::worker::{Applier, Flushed, OnFault, Worker};
 
 /// A log store as consensus needs it: openraft's, and how far it is on disk.
@@ -64,36 +65,6 @@ impl<S: StateMachine> LogStore<S> for ShardLog {
     fn write_in_place(&mut self, allowed: bool) {
         self.write_in_place(allowed);
     }
-}
-
-/// What a shard on this node is made of.
-pub struct Setup<S, L> {
-    /// The cluster it belongs to.
-    pub cluster: ClusterId,
-    /// Which shard.
-    pub shard: ShardId,
-    /// This node.
-    pub node: NodeId,
-    /// Where it is reached.
-    pub addresses: Node,
-    /// Its wall clock.
-    pub clock: Clock,
-    /// Which process speaks for it, and for the others.
-    pub speakers: Speakers,
-    /// Where its snapshots go.
-    pub dir: PathBuf,
-    /// What the log is applied to.
-    pub machine: S,
-    /// The log.
-    pub log: L,
-    /// Connections to the other members; their runtime runs consensus too.
-    pub peers: Peers,
-    /// Settings.
-    pub options: Options,
-    /// What is done about a fault: the process must end.
-    pub on_fault: OnFault,
-    /// Who is told how long things take.
-    pub on_stage: OnStage,
 }
 
 /// A handle to one shard; clones share it.
@@ -128,6 +99,8 @@ pub(crate) struct Inner<S: StateMachine> {
     /// Milliseconds after `opened` of the last message from a leader, plus one.
     heard_ms: AtomicU64,
     on_stage: OnStage,
+    on_fault: OnFault,
+    pub rest: Rest,
     log: Arc<dyn Flushed>,
     tasks: Tasks,
 }
@@ -193,21 +166,57 @@ impl<S: StateMachine> Consensus<S> {
     /// Opens a shard and takes part in its consensus, on the runtime of its peers. What was
     /// committed before is applied again meanwhile; see [`wait_recovered`](Self::wait_recovered).
     pub async fn open<L: LogStore<S>>(setup: Setup<S, L>) -> Result<Self, OpenError> {
+        let probes = Probes::new(setup.addresses.clone(), Arc::clone(&setup.clock));
+        Self::open_with(setup, Arc::new(probes)).await
+    }
+
+    /// The same for a shard with data, beside this one.
+    pub async fn open_beside<L: LogStore<S>>(
+        &self,
+        own: DataSetup<S, L>,
+    ) -> Result<Self, OpenError> {
+        let (DataSetup { shard, member, dir, machine, log }, system) = (own, &self.0);
+        let setup = Setup {
+            cluster: self.cluster(),
+            shard,
+            node: member,
+            addresses: self.own_addresses().clone(),
+            clock: self.probes().clock(),
+            speakers: system.sender.speakers.clone(),
+            dir,
+            machine,
+            log,
+            peers: system.peers.clone(),
+            options: Options::clone(&system.options),
+            on_fault: Arc::clone(&system.on_fault),
+            on_stage: Arc::clone(&system.on_stage),
+        };
+        Self::open_with(setup, Arc::clone(self.probes())).await
+    }
+
+    async fn open_with<L: LogStore<S>>(
+        setup: Setup<S, L>,
+        probes: Arc<Probes>,
+    ) -> Result<Self, OpenError> {
         let handle = setup.peers.handle().clone();
-        let opened = handle.spawn(Self::open_here(setup)).await;
+        let opened = handle.spawn(Self::open_here(setup, probes)).await;
         opened.unwrap_or_else(|error| Err(OpenError::Refused(error.to_string())))
     }
 
-    async fn open_here<L: LogStore<S>>(setup: Setup<S, L>) -> Result<Self, OpenError> {
-        let Setup { cluster, shard, node, addresses, clock, speakers, .. } = setup;
+    async fn open_here<L: LogStore<S>>(
+        setup: Setup<S, L>,
+        probes: Arc<Probes>,
+    ) -> Result<Self, OpenError> {
+        let Setup { cluster, shard, node, speakers, .. } = setup;
         let Setup { dir, mut machine, mut log, peers, options, on_fault, on_stage, .. } = setup;
-        let probes = Arc::new(Probes::new(addresses, clock));
+        let is_system = shard == ShardId::SYSTEM;
         let recency = Arc::new(Recency::new(options.election_min_ms));
         let sender = Sender { cluster, shard, node, speakers, probes, recency };
         let io = |source| OpenError::Io { shard, source };
-        let (config, options) = (Arc::new(options.config()?), Arc::new(options));
+        let (config, options) = (Arc::new(options.config(shard)?), Arc::new(options));
         let snapshots = Arc::new(open_snapshots(dir).await.map_err(io)?);
         resume::close_gap(&mut log, &mut machine, &snapshots).await.map_err(io)?;
+        let promised = if is_system { None } else { promise_snapshot(&mut machine).map_err(io)? };
         let (applied, watermark) = watch::channel(0);
         let (tasks, flushed) = (Tasks::default(), log.flushed());
         let applier = Applier {
@@ -229,21 +238,18 @@ impl<S: StateMachine> Consensus<S> {
             recency: Arc::clone(&sender.recency),
             growth: Arc::clone(&growth),
             on_stage: Arc::clone(&on_stage),
+            shares_syncs: !is_system,
         };
         let network = network(&sender, &peers, &options, &growth, &on_stage);
-        let adapter = Adapter::new(
-            worker,
-            Arc::clone(&local),
-            Arc::clone(&snapshots),
-            &options,
-            Arc::clone(&on_stage),
-            tasks.clone(),
-        );
+        let (reads, kept, stage) = (Arc::clone(&local), snapshots.clone(), on_stage.clone());
+        let mut adapter = Adapter::new(worker, reads, kept, &options, stage, tasks.clone());
+        adapter.promised = promised;
         let raft = Raft::new(node, config, network, observed, adapter).await;
         let raft = raft.map_err(|fatal| OpenError::Refused(fatal.to_string()))?;
         let barrier = barrier(&raft, watermark.clone(), &options, &sender, &peers);
+        let probes = is_system.then(|| Arc::clone(&sender.probes));
         let inner = Arc::new(Inner {
-            status: status::follow(raft.clone(), watermark.clone(), Arc::clone(&sender.probes)),
+            status: status::follow(raft.clone(), watermark.clone(), probes),
             raft,
             sender,
             peers,
@@ -261,11 +267,12 @@ impl<S: StateMachine> Consensus<S> {
             opened: Instant::now(),
             heard_ms: AtomicU64::new(0),
             on_stage,
+            on_fault: Arc::clone(&on_fault),
+            rest: Rest::default(),
             log: flushed,
             tasks,
         });
         keeper::start(&inner, on_fault);
-        greeting::start(&inner);
         Ok(Self(inner))
     }
 
@@ -357,6 +364,7 @@ impl<S: StateMachine> Consensus<S> {
         if self.reads_are_local() || unasked {
             return Ok(*self.0.applied.borrow());
         }
+        self.stir();
         self.0.barrier.ask().await
     }
 
@@ -383,6 +391,11 @@ impl<S: StateMachine> Consensus<S> {
     /// Follows the status: changes of leader and membership at once, the rest with some delay.
     pub fn watch(&self) -> watch::Receiver<Status> {
         self.0.status.clone()
+    }
+
+    /// Looks at the status that is followed, which costs next to nothing.
+    pub fn glance<T>(&self, look: impl FnOnce(&Status) -> T) -> T {
+        look(&self.0.status.borrow())
     }
 
     /// Time since a leader was last heard of; `None` if never.
@@ -450,6 +463,7 @@ impl<S: StateMachine> Consensus<S> {
     /// handed over before.
     pub async fn shutdown(&self) {
         self.0.is_stopping.store(true, Ordering::Release);
+        self.probes().leads.lock().remove(&self.shard());
         let _ = self.0.raft.shutdown().await;
         self.0.snapshots.close();
         let worker = self.0.worker.lock().take();
@@ -506,6 +520,14 @@ impl<S: StateMachine> Consensus<S> {
 async fn open_snapshots(dir: PathBuf) -> io::Result<Snapshots> {
     let open = move || std::fs::create_dir_all(&dir).and_then(|()| Snapshots::open(&dir));
     crate::beside::blocking(open).await
+}
+
+/// What stands for a snapshot of the state that is found at the start, if that is not empty.
+fn promise_snapshot(machine: &mut impl StateMachine) -> io::Result<Option<SnapshotDir>> {
+    let applied = machine.applied()?.as_ref().map(Applied::decode).transpose()?;
+    let meta =
+        |it: Applied| SnapshotMeta { last_log_id: Some(it.last), last_membership: it.membership };
+    Ok(applied.map(meta).map(SnapshotDir::promised))
 }
 
 /// The way to the other members.

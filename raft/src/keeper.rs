@@ -16,7 +16,7 @@ use crate::machine::StateMachine;
 use crate::observe::{Growth, LocalReads, sole_voter};
 use crate::probe::Room;
 use crate::snapshot::Snapshots;
-use crate::types::{LogId, NodeId, Types};
+use crate::types::{LogId, NodeId, ShardId, Types};
 use crate::worker::OnFault;
 
 /// How often housekeeping looks around.
@@ -39,13 +39,21 @@ impl<S: StateMachine> Consensus<S> {
     pub fn keep_log_bytes(&self, bytes: u64) {
         self.inner().growth.kept.store(bytes, Ordering::Relaxed);
     }
+
+    /// Has it make do with one part in so many of that, and of [`crate::Options::snapshot_log_bytes`].
+    pub fn share_log_among(&self, shards: usize) {
+        self.inner().growth.sharers.store(shards as u64, Ordering::Relaxed);
+    }
 }
 
 /// Starts its tasks on the current runtime. They end with the shard.
 pub(crate) fn start<S: StateMachine>(inner: &Arc<Inner<S>>, on_fault: OnFault) {
     tokio::spawn(house(Arc::downgrade(inner), Arc::clone(&inner.growth)));
-    tokio::spawn(crate::probe::run(Arc::downgrade(inner)));
-    tokio::spawn(log_addresses(Arc::downgrade(inner)));
+    if inner.shard() == ShardId::SYSTEM {
+        tokio::spawn(crate::probe::run(Arc::downgrade(inner)));
+        tokio::spawn(log_addresses(Arc::downgrade(inner)));
+        crate::greeting::start(inner);
+    }
     tokio::spawn(renew(Arc::downgrade(inner), Arc::clone(&inner.snapshots)));
     tokio::spawn(local_reads(Arc::downgrade(inner), on_fault));
 }
@@ -54,31 +62,39 @@ async fn house<S: StateMachine>(inner: Weak<Inner<S>>, growth: Arc<Growth>) {
     let (mut bytes, mut since) = (0, Instant::now());
     // How much log was found at the start is not known; a snapshot soon makes it not matter.
     let mut interval = SETTLED;
+    let mut pause = PERIOD;
     loop {
-        sleep(PERIOD).await;
+        sleep(pause).await;
         let Some(inner) = inner.upgrade() else { return };
+        pause = inner.period(PERIOD);
         let metrics = inner.metrics();
         if metrics.running_state.is_err() {
             return;
         }
         let options = inner.options();
         let part = if inner.sender().probes.room() == Room::Enough { 1 } else { SHORT_LOG_PART };
+        let sharers = growth.sharers.load(Ordering::Relaxed).max(1);
         let grown = growth.total() - bytes;
         let beyond = metrics.last_applied > metrics.snapshot;
-        let due = grown >= options.snapshot_log_bytes / part
+        let due = grown >= options.snapshot_log_bytes / part / sharers
             || (beyond && since.elapsed() >= interval.min(options.snapshot_interval));
         if due {
             inner.want_snapshot();
             (bytes, since, interval) = (growth.total(), Instant::now(), Duration::MAX);
         }
         inner.take_wanted_snapshot().await;
+        if inner.snapshots.current().is_none() && metrics.snapshot.is_some() {
+            // It was only promised.
+            inner.want_snapshot();
+        }
         let purged = metrics.purged.map_or(0, |id| id.index);
         growth.forget(purged);
         // Only what a snapshot holds may go.
         let covered = metrics.snapshot.map(|id| id.index);
         let kept = growth.kept.load(Ordering::Relaxed) / part;
         let given_up = covered.min(growth.index_before(LAG_MAX.saturating_mul(kept)));
-        let unneeded = covered.min(growth.index_before(kept)).min(Some(growth.last_unpinned()));
+        let unneeded =
+            covered.min(growth.index_before(kept / sharers)).min(Some(growth.last_unpinned()));
         if let Some(index) = unneeded.max(given_up).filter(|index| *index > purged) {
             let _ = inner.raft().trigger().purge_log(index).await;
         }
@@ -106,10 +122,11 @@ async fn log_addresses<S: StateMachine>(inner: Weak<Inner<S>>) {
 
 /// Has a snapshot taken when the last one holds little but garbage, or any while room is short; also of the same state.
 async fn renew<S: StateMachine>(inner: Weak<Inner<S>>, snapshots: Arc<Snapshots>) {
-    let mut looked = Instant::now();
+    let (mut looked, mut pause) = (Instant::now(), PERIOD);
     loop {
-        sleep(PERIOD).await;
+        sleep(pause).await;
         let Some(inner) = inner.upgrade() else { return };
+        pause = inner.period(PERIOD);
         let is_short = inner.sender().probes.room() != Room::Enough;
         if !is_short && looked.elapsed() < RENEWAL {
             continue;

@@ -21,7 +21,8 @@ pub struct Committed {
 pub type Records<'a> = &'a dyn Fn(usize) -> Bytes;
 
 /// Makes a checkpoint in the directory it is given, which does not exist yet. After
-/// [`io::ErrorKind::StorageFull`] the node goes on without it; any other error is a fault.
+/// [`io::ErrorKind::StorageFull`] the node goes on without it, and so it does after [`io::ErrorKind::WouldBlock`]: the
+/// state is one that no member may skip to. Any other error is a fault.
 pub type Checkpointer = Box<dyn FnOnce(&Path) -> io::Result<()> + Send>;
 
 /// The state that the log is applied to.

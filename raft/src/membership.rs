@@ -29,7 +29,7 @@ use crate::consensus::{Consensus, Inner};
 use crate::machine::StateMachine;
 use crate::options::{FOUNDER_MAX, VOTERS_MAX};
 use crate::probe::rank;
-use crate::types::{LogId, Node, NodeId, StoredMembership, Types, Vote};
+use crate::types::{LogId, Node, NodeId, ShardId, StoredMembership, Types, Vote};
 
 mod among;
 mod preflight;
@@ -151,6 +151,7 @@ impl<S: StateMachine> Inner<S> {
     /// Waits until this node leads indeed: until then, openraft refuses changes.
     async fn established(&self) -> Result<()> {
         self.leading()?;
+        self.stir();
         let option = LinearizerOption::new(Some(Duration::ZERO), true);
         let option = option.with_wait_timeout(self.options().lease());
         let linearizer =
@@ -227,7 +228,8 @@ impl<S: StateMachine> Inner<S> {
     /// The member whose address a new one has, if it may be removed for it.
     fn gives_way(&self, metrics: &Metrics<S>, node: &Node) -> Result<Option<NodeId>> {
         let lately = 2 * self.options().lease();
-        match holder(metrics, node) {
+        // Whose an address is, the system shard decides.
+        match holder(metrics, node).filter(|_| self.shard() == ShardId::SYSTEM) {
             Some(known) if voters(metrics).contains(&known) => Err(taken(node, known)),
             Some(known) if self.heard_within(metrics, lately).contains(&known) => {
                 Err(MembershipError::AddressAnswers { address: node.rpc.clone(), node: known })
@@ -261,7 +263,9 @@ impl<S: StateMachine> Inner<S> {
         } else {
             self.change(stored, ChangeMembers::RemoveNodes([id].into()), false).await?;
         }
-        self.peers().forget(&node.rpc);
+        if self.shard() == ShardId::SYSTEM {
+            self.peers().forget(&node.rpc);
+        }
         Ok(())
     }
 

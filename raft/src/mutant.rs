@@ -65,6 +65,14 @@ mutants! {
     TokenIgnored = "token-ignored",
     /// A numbered write of a client that is sent again is applied again.
     RetryWithoutDedup = "retry-without-dedup",
+    /// A shard that has split knows no batch again that is sent once more.
+    RetryAgainAfterSplit = "retry-again-after-split",
+    /// A child begins without the last write of its parent.
+    ChildOfOlderState = "child-of-older-state",
+    /// A split that is applied again after a restart makes its child anew.
+    SplitOverLivingChild = "split-over-living-child",
+    /// A parent goes on serving the slots of its child.
+    TwoShardsServeOneSlot = "two-shards-serve-one-slot",
 }
 
 impl Mutant {

@@ -206,8 +206,10 @@ impl Client {
         match tokio::time::timeout(limit, call).await {
             Ok(Ok(response)) => Ok(response.into_inner()),
             Ok(Err(status)) => {
-                // Another process may be there now.
-                self.sender.speakers.part(self.target);
+                // Another process may be there now; but a replica that is missing tells nothing of that.
+                if status.code() != Code::NotFound {
+                    self.sender.speakers.part(self.target);
+                }
                 Err(failed::<S>(&status))
             }
             Err(_) => {
@@ -400,6 +402,9 @@ impl<S: StateMachine> RaftNetworkV2<Types<S>> for Client {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Types<S>>, StreamingError<Types<S>>> {
+        if snapshot.snapshot.is_promised() {
+            return Err(Unreachable::from_string("the first snapshot is yet to be taken").into());
+        }
         let client = self.connected::<S>()?;
         let route = self.route::<S>(self.options.idle_timeout).await?;
         let pin = self.growth.pin(snapshot.meta.last_log_id.map_or(0, |id| id.index));

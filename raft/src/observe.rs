@@ -74,6 +74,8 @@ pub(crate) struct Growth {
     grain: u64,
     /// Bytes of log that are kept behind a snapshot.
     pub kept: AtomicU64,
+    /// By so many shards of this node the bytes of its log are shared; 0 is one.
+    pub sharers: AtomicU64,
     marks: Mutex<Marks>,
     /// Log up to here is kept for nobody.
     given_up: AtomicU64,
@@ -161,6 +163,8 @@ pub(crate) struct Observed<L> {
     pub recency: Arc<Recency>,
     pub growth: Arc<Growth>,
     pub on_stage: OnStage,
+    /// Whether other shards append at the same time: written in place, each would wait for a sync of its own.
+    pub shares_syncs: bool,
 }
 
 impl<S, L> RaftLogStorage<Types<S>> for Observed<L>
@@ -208,7 +212,7 @@ where
             growth.add(entry_size(entry) as u64, entry.log_id.index);
         });
         // Nobody waits for the consensus of a node that votes alone.
-        self.log.write_in_place(self.local.get());
+        self.log.write_in_place(self.local.get() && !self.shares_syncs);
         self.log.append(observed, callback).await
     }
 

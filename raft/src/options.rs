@@ -13,6 +13,8 @@ use std::time::Duration;
 
 use openraft::{Config, ConfigError, SnapshotPolicy};
 
+use crate::types::ShardId;
+
 /// Never more voters than this: each one makes every write wait for more of them.
 pub const VOTERS_MAX: usize = 7;
 
@@ -103,7 +105,7 @@ impl Default for Options {
 
 impl Options {
     /// What openraft is told.
-    pub(crate) fn config(&self) -> Result<Config, ConfigError> {
+    pub(crate) fn config(&self, shard: ShardId) -> Result<Config, ConfigError> {
         Config {
             cluster_name: "talus".into(),
             heartbeat_interval: self.heartbeat_ms,
@@ -113,8 +115,10 @@ impl Options {
             enable_pre_vote: Some(true),
             // A restarted leader may not lead again with a state machine that lags its log.
             enable_leader_restore: Some(false),
-            // Followers of a leader that has lost its quorum must notice.
-            quorum_loss_probe_interval: Some(2 * self.election_max_ms),
+            // Followers of a leader that has lost its quorum must notice. One that may rest would be taken for such a leader,
+            // and resigns instead.
+            quorum_loss_probe_interval: (shard == ShardId::SYSTEM)
+                .then_some(2 * self.election_max_ms),
             max_payload_entries: self.append_entries_max,
             max_append_entries: Some(4096),
             // What is committed waits in the log while the state machine is busy, not in consensus.
@@ -144,7 +148,7 @@ mod tests {
     #[test]
     fn the_defaults_are_valid_and_quick() {
         let options = Options::default();
-        let config = options.config().expect("valid");
+        let config = options.config(ShardId::SYSTEM).expect("valid");
         assert_eq!(config.enable_leader_restore, Some(false));
         let slowest = config.heartbeat_interval + 2 * config.election_timeout_max;
         assert!(slowest < 2000, "failover must fit into two seconds");

@@ -67,6 +67,19 @@ pub fn founding_record(applied: Option<Bytes>, id: NodeId, node: Node) -> io::Re
     Ok(Applied { last, membership: StoredMembership::new(Some(last), membership) }.encode())
 }
 
+/// The first record of a shard that splits off at the entry of this record, if `member` is among its members: it has those
+/// of its parent, and goes on from that index. Its terms begin anew, so nobody has promised anything in it.
+///
+/// # Errors
+/// When the record is damaged.
+pub fn child_record(parent: &Bytes, member: NodeId) -> io::Result<Option<Bytes>> {
+    let Applied { last, membership } = Applied::decode(parent)?;
+    let last = LogId { leader_id: LeaderId { term: 0, node_id: 0 }, index: last.index };
+    let membership = StoredMembership::new(Some(last), membership.membership().clone());
+    let is_member = membership.membership().get_node(&member).is_some();
+    Ok(is_member.then(|| Applied { last, membership }.encode()))
+}
+
 /// The record of a state that holds the log up to `index` and belongs to no cluster, until one is
 /// [founded](founding_record) with it.
 pub fn detached_record(index: u64) -> Bytes {

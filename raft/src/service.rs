@@ -33,7 +33,7 @@ use crate::machine::StateMachine;
 use crate::read::RemoteAnswer;
 use crate::snapshot::Manifest;
 use crate::stage::Stage;
-use crate::types::{Entry, LogId, ShardId, Types, Vote};
+use crate::types::{Entry, LogId, ShardId, Types, Vote, generation_of};
 
 /// Chunks of a snapshot between the network and the disk.
 const CHUNKS_MAX: usize = 4;
@@ -83,6 +83,9 @@ impl<S: StateMachine> ConsensusService<S> {
     fn find(&self, route: &wire::Route) -> Result<Consensus<S>, Status> {
         let shard = ShardId(route.shard);
         let consensus = self.shards.read().get(&shard).cloned();
+        // An earlier or later replica of this node is not the one that is meant.
+        let consensus =
+            consensus.filter(|it| generation_of(it.node()) == generation_of(route.target));
         consensus.ok_or_else(|| Status::not_found(format!("shard {shard} is not on this node")))
     }
 }
@@ -165,6 +168,8 @@ impl<S: StateMachine> consensus_server::Consensus for ConsensusService<S> {
         if !message.transfer {
             consensus.keep_promise().await;
         }
+        // Who asks has missed its leader, which may only rest.
+        consensus.stir();
         let raft = consensus.raft();
         let reply = match message.pre_vote {
             true => raft.pre_vote(request).await,
@@ -254,6 +259,7 @@ impl<S: StateMachine> ConsensusService<S> {
         request: wire::ReadIndexRequest,
     ) -> Result<wire::ReadIndexReply, Status> {
         let consensus = self.shard(&request.route)?;
+        consensus.stir();
         let outcome = match consensus.barrier().ask_as_remote().await {
             Ok(RemoteAnswer::Index(index)) => read_index_reply::Outcome::Index(index),
             Ok(RemoteAnswer::NotLeader(leader)) => {

@@ -24,7 +24,7 @@ use tokio::sync::watch;
 use crate::beside::blocking;
 use crate::snapshot::files::replace_file;
 use crate::starts::Starts;
-use crate::types::{ClusterId, NodeId};
+use crate::types::{ClusterId, NodeId, node_of};
 
 const VERSION: u8 = 1;
 
@@ -124,18 +124,18 @@ impl Speakers {
 
     /// The last start heard of a member; 0 if none.
     pub(crate) fn last(&self, member: NodeId) -> u64 {
-        self.0.heard.read().get(&member).map_or(0, |heard| heard.start)
+        self.0.heard.read().get(&node_of(member)).map_or(0, |heard| heard.start)
     }
 
     /// The start to which a message to a member is to be addressed; none before it was greeted.
     pub(crate) fn greeted(&self, member: NodeId) -> Option<u64> {
-        let heard = self.0.heard.read().get(&member).copied();
+        let heard = self.0.heard.read().get(&node_of(member)).copied();
         heard.filter(|heard| heard.is_greeted).map(|heard| heard.start)
     }
 
     /// A member has to be greeted again: somebody else may be there now.
     pub(crate) fn part(&self, member: NodeId) {
-        if let Some(heard) = self.0.heard.write().get_mut(&member) {
+        if let Some(heard) = self.0.heard.write().get_mut(&node_of(member)) {
             heard.is_greeted = false;
         }
     }
@@ -160,7 +160,7 @@ impl Speakers {
     pub(crate) fn answer_to(&self, start: u64, by: NodeId) -> Result<(), String> {
         let inner = &self.0;
         if start > 0 && !inner.starts.knows(start) && inner.own.swap(0, Ordering::Relaxed) > 0 {
-            inner.objection.send_replace(Some(Objection::Superseded { by }));
+            inner.objection.send_replace(Some(Objection::Superseded { by: node_of(by) }));
         }
         self.may_speak()
     }
@@ -173,6 +173,7 @@ impl Speakers {
         start: u64,
         may: impl Fn(u64) -> bool + Send + 'static,
     ) -> io::Result<Verdict> {
+        let member = node_of(member);
         if self.0.greet_again(member, start) {
             return Ok(Verdict::Accepted);
         }

@@ -89,7 +89,8 @@ impl Status {
         self.members.get(&self.leader?)
     }
 
-    pub(crate) fn matched_by_others(&self) -> Vec<u64> {
+    /// At the leader: [`replication`](Self::replication) of the other members.
+    pub fn matched_by_others(&self) -> Vec<u64> {
         let others = self.replication.iter().filter(|(id, _)| **id != self.node);
         others.map(|(_, index)| *index).collect()
     }
@@ -142,14 +143,15 @@ fn role<S: StateMachine>(metrics: &RaftMetrics<Types<S>>) -> Role {
 /// How often data may change without a change of leader or membership being waited for.
 const REFRESH: Duration = Duration::from_millis(200);
 
-/// Keeps a status up to date on the current runtime. Probes know of it first: nobody leads by clocks that do not count.
+/// Keeps a status up to date on the current runtime. Probes, if its voters are theirs, know of it first:
+/// nobody leads by clocks that do not count.
 pub(crate) fn follow<S: StateMachine>(
     raft: Raft<Types<S>, Adapter<S>>,
     applied: watch::Receiver<u64>,
-    probes: Arc<Probes>,
+    probes: Option<Arc<Probes>>,
 ) -> watch::Receiver<Status> {
     let first = current(&raft, &applied);
-    probes.note_voters(&first);
+    probes.iter().for_each(|probes| probes.note_voters(&first));
     let (sender, receiver) = watch::channel(first);
     tokio::spawn(async move {
         let (mut server, mut data) = (raft.server_metrics(), raft.data_metrics());
@@ -164,7 +166,7 @@ pub(crate) fn follow<S: StateMachine>(
                 () = sender.closed() => return,
             };
             let status = current(&raft, &applied);
-            probes.note_voters(&status);
+            probes.iter().for_each(|probes| probes.note_voters(&status));
             sender.send_if_modified(|old| std::mem::replace(old, status.clone()) != status);
             if changed.is_err() {
                 return;

@@ -19,6 +19,25 @@ use crate::stage::Proposed;
 
 /// A member of a shard. Never reused, not even after the member was removed.
 pub type NodeId = u64;
+/// The bits of a member's id that are those of its node.
+const NODE_BITS: u32 = 48;
+
+/// The id under which a node is a member of a shard. A replica that comes to it by a move has a generation that no
+/// earlier one of that shard had, for it knows nothing of what those have promised; all others have 0.
+pub fn member_id(node: NodeId, generation: u16) -> NodeId {
+    u64::from(generation) << NODE_BITS | node
+}
+
+/// The node of a member: its id in the system shard.
+pub fn node_of(member: NodeId) -> NodeId {
+    member & ((1 << NODE_BITS) - 1)
+}
+
+/// See [`member_id`].
+pub fn generation_of(member: NodeId) -> u16 {
+    (member >> NODE_BITS) as u16
+}
+
 /// Who leads in a term: term and node, totally ordered.
 pub type LeaderId = leader_id_adv::LeaderId<u64, NodeId>;
 /// Position of an entry and the leader that wrote it.
@@ -39,6 +58,21 @@ pub type SnapshotMeta = openraft::SnapshotMeta<LeaderId, NodeId, Node>;
 /// A Raft group of this cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct ShardId(pub u32);
+
+impl ShardId {
+    /// That with which a cluster begins. Every node has a replica of it. It has all keys until it splits, and none then.
+    pub const SYSTEM: Self = Self(0);
+
+    /// Any other shard, by its first slot. A split takes slots from the end, so that never changes.
+    pub fn from_slot(first: u16) -> Self {
+        Self(u32::from(first) + 1)
+    }
+
+    /// That slot; none of the system shard.
+    pub fn first_slot(self) -> Option<u16> {
+        self.0.checked_sub(1)?.try_into().ok()
+    }
+}
 
 impl fmt::Display for ShardId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

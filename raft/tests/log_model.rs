@@ -168,11 +168,23 @@ async fn reads_are_bounded_and_streams_are_whole() {
 /// A shard that is never written any more does not keep the log of the others.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_idle_shard_pins_nothing() {
+    idle_beside_busy(3, 5).await;
+}
+
+/// As the system shard is after the first split.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nor_does_one_that_has_filled_whole_segments() {
+    idle_beside_busy(40, 9).await;
+}
+
+async fn idle_beside_busy(idle_entries: u64, segments_max: usize) {
     let disk = MemoryDisk::default();
     let (wal, logs) = open(&disk, small_options(), 2).await.expect("opens");
     let mut shards: Vec<_> = logs.into_iter().map(|(log, model)| Driven::new(log, model)).collect();
     shards[1].step(Step::Vote(Vote::new(1, 2))).await.expect("done");
-    shards[1].step(entries(1, 1..=3)).await.expect("done");
+    for index in 1..=idle_entries {
+        shards[1].step(entries(1, index..=index)).await.expect("done");
+    }
     shards[1].step(Step::Committed(Some(id(1, 2)))).await.expect("done");
     for index in 1..=600 {
         shards[0].step(entries(1, index..=index)).await.expect("done");
@@ -183,13 +195,13 @@ async fn an_idle_shard_pins_nothing() {
     }
     let mut stats = wal.stats();
     for _ in 0..200 {
-        if stats.segments <= 5 {
+        if stats.segments <= segments_max {
             break;
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
         stats = wal.stats();
     }
-    assert!(stats.segments <= 5 && stats.copied_bytes > 0, "{stats:?}");
+    assert!(stats.segments <= segments_max && stats.copied_bytes > 0, "{stats:?}");
     shards[1].check().await;
     wal.close();
     let (_wal, logs) = open(&disk, small_options(), 2).await.expect("opens");

@@ -4,7 +4,8 @@
 //! A shard that is rarely written would keep every segment since its last entry. So when there are
 //! more than `segments_max` of them and at most a quarter of the oldest is live, its live entries
 //! are written again at the end of the log. A segment that is fuller stays: copying it would gain
-//! little, and it is dead after the next snapshot anyway.
+//! little, and it is dead after the next snapshot anyway. Unless most of the whole log is dead:
+//! then it is full of a shard that is written no more.
 //!
 //! Invariants
 //! * A file is free only after the record that says so is durable, which comes after the purges
@@ -161,7 +162,12 @@ impl Housekeeper {
         let Some(segment) = self.writer.segments.get(oldest) else { return Ok(()) };
         let live = |shard: &Arc<Shard>| shard.live_bytes(oldest);
         let shards = self.all_shards();
-        if shards.iter().map(live).sum::<u64>() > segment.capacity / LIVE_PART {
+        let live_in = |segment| shards.iter().map(|it| it.live_bytes(segment)).sum::<u64>();
+        let is_mostly_dead = || {
+            let segments = (oldest..filling).filter_map(|it| self.writer.segments.get(it));
+            2 * (oldest..filling).map(live_in).sum::<u64>() < segments.map(|it| it.capacity).sum()
+        };
+        if live_in(oldest) > segment.capacity / LIVE_PART && !is_mostly_dead() {
             return Ok(());
         }
         for shard in shards.iter().filter(|shard| live(shard) > 0) {

@@ -41,6 +41,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
@@ -94,7 +95,7 @@ pub struct WalOptions {
     pub segments_recycled: usize,
     /// With more segments than this, what little is live in the oldest one is copied.
     pub segments_max: usize,
-    /// Bytes of the newest entries kept in memory, for each shard.
+    /// Bytes of the newest entries kept in memory, of all shards together.
     pub cache_bytes: usize,
     /// Bytes that one read for replication returns, unless one entry is longer.
     pub read_bytes: usize,
@@ -217,7 +218,10 @@ impl Wal {
         let mut shards = self.0.shards.lock();
         let shard =
             shards.entry(id.0).or_insert_with(|| Arc::new(Shard::new(id.0, <_>::default())));
-        ShardLog::new(self.clone(), shard.clone(), on_append)
+        let log = ShardLog::new(self.clone(), shard.clone(), on_append);
+        let writer = self.writer();
+        writer.cache_bytes.store(writer.options.cache_bytes / shards.len(), Ordering::Relaxed);
+        log
     }
 
     /// Removes everything about a shard, as soon as the log is next synced. Nobody may use its

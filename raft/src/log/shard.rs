@@ -92,7 +92,7 @@ impl Shard {
         for (entry, place) in batch.entries.into_iter().zip(places) {
             index.cached(entry, place);
         }
-        index.evict(writer.options.cache_bytes, writer.progress.borrow().durable);
+        index.evict(writer.cache_bytes.load(Relaxed), writer.progress.borrow().durable);
         Ok(())
     }
 

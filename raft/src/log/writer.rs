@@ -20,8 +20,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -234,6 +234,8 @@ pub(super) struct Writer {
     pub(super) counters: Counters,
     pub(super) awaits_room: AtomicBool,
     pub(super) options: WalOptions,
+    /// The part of each shard in [`WalOptions::cache_bytes`].
+    pub(super) cache_bytes: AtomicUsize,
 }
 
 impl Writer {
@@ -277,6 +279,7 @@ impl Writer {
             progress: watch::Sender::new(Progress { durable: end, failed: false }),
             counters,
             awaits_room: AtomicBool::new(false),
+            cache_bytes: options.cache_bytes.into(),
             options,
         }
     }

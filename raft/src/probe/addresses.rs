@@ -15,7 +15,7 @@ use proto::node::v1 as wire;
 use super::Probes;
 use crate::consensus::Consensus;
 use crate::machine::StateMachine;
-use crate::types::{Membership, Node, NodeId};
+use crate::types::{Membership, Node, NodeId, node_of};
 
 /// Hints that wait for the next round.
 const HINTS_MAX: usize = 1024;
@@ -36,7 +36,7 @@ impl Addresses {
 
     /// Where other nodes reach a member that the log has as `logged`.
     pub fn rpc_of(&self, id: NodeId, logged: &Node) -> String {
-        self.confirmed.lock().get(&id).unwrap_or(logged).rpc.clone()
+        self.confirmed.lock().get(&node_of(id)).unwrap_or(logged).rpc.clone()
     }
 
     /// Rises when [`rpc_of`](Self::rpc_of) may tell something else of a member.
@@ -57,7 +57,7 @@ impl Addresses {
     pub(super) fn hint(&self, id: NodeId, rpc: &str) {
         let mut hints = self.hints.lock();
         if hints.len() < HINTS_MAX {
-            hints.insert((id, rpc.to_owned()));
+            hints.insert((node_of(id), rpc.to_owned()));
         }
     }
 

@@ -80,6 +80,11 @@ impl Clocks {
 }
 
 impl Probes {
+    /// This node's own.
+    pub fn clock(&self) -> Clock {
+        Arc::clone(&self.clocks.own)
+    }
+
     /// Takes note of whose clocks count.
     pub fn note_voters(&self, status: &Status) {
         *self.clocks.voters.lock() = (status.node, status.voters.clone());

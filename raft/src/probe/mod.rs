@@ -2,7 +2,8 @@
 //! (`addresses`), what time it is (`clocks`), how full their disks are (`room`), and who is to lead next
 //! (`priority`).
 //!
-//! Each asks the others twice a second. Nothing of it is kept over a restart.
+//! Each asks the others twice a second, as a member of the system shard; all its shards go by that. Nothing of it is kept
+//! over a restart.
 //!
 //! Invariants
 //! * A reply counts only if it comes from the process that was greeted: never from a copy of a member.
@@ -14,7 +15,7 @@ mod priority;
 mod room;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::AtomicU32;
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -28,7 +29,7 @@ use crate::greeting::greet;
 use crate::machine::StateMachine;
 use crate::network::Sender;
 use crate::peers::{Peers, Purpose};
-use crate::types::{Node, NodeId};
+use crate::types::{Node, NodeId, ShardId, node_of};
 use addresses::Addresses;
 use clocks::Clocks;
 
@@ -48,6 +49,13 @@ pub(crate) struct Probes {
     disk: Mutex<room::Disk>,
     priority: AtomicU32,
     samples: Mutex<BTreeMap<NodeId, Sample>>,
+    /// The shards with data that this node leads, and those that each other one has told last.
+    pub leads: Mutex<BTreeSet<ShardId>>,
+    led_by: Mutex<BTreeMap<NodeId, Vec<u32>>>,
+    /// How often a node has answered that had not for a while, or as another process.
+    pub arrivals: AtomicU64,
+    /// Whether learners ask each other, too: they may share a shard with data.
+    pub asks_all: AtomicBool,
 }
 
 /// The last reply of a member, which it made between two moments.
@@ -55,11 +63,18 @@ pub(crate) struct Probes {
 struct Sample {
     asked: Instant,
     answered: Instant,
+    start: u64,
     clock_ms: u64,
     room: Room,
     priority: u32,
     /// A later probe has failed, as it does at once where no process listens. Of one that hangs nothing is known.
     is_gone: bool,
+}
+
+impl Sample {
+    fn is_present(&self) -> bool {
+        !self.is_gone && self.answered.elapsed() < 2 * PERIOD
+    }
 }
 
 impl Probes {
@@ -70,6 +85,10 @@ impl Probes {
             disk: Mutex::default(),
             priority: priority::DEFAULT.into(),
             samples: Mutex::default(),
+            leads: Mutex::default(),
+            led_by: Mutex::default(),
+            arrivals: 0.into(),
+            asks_all: false.into(),
         }
     }
 
@@ -78,12 +97,15 @@ impl Probes {
     }
 
     pub fn has_heard(&self, id: NodeId) -> bool {
-        self.samples.lock().contains_key(&id)
+        self.samples.lock().contains_key(&node_of(id))
     }
 
     fn note(&self, id: NodeId, sample: Sample) {
         let mut samples = self.samples.lock();
-        samples.insert(id, sample);
+        let before = samples.insert(id, sample);
+        if before.is_none_or(|it| !it.is_present() || it.start != sample.start) {
+            self.arrivals.fetch_add(1, Ordering::Relaxed);
+        }
         self.clocks.agree(&samples);
     }
 
@@ -92,7 +114,18 @@ impl Probes {
     }
 
     fn recent(&self, id: NodeId) -> Option<Sample> {
-        self.samples.lock().get(&id).copied().filter(|it| it.answered.elapsed() < PATIENCE)
+        self.samples.lock().get(&node_of(id)).copied().filter(|it| it.answered.elapsed() < PATIENCE)
+    }
+
+    /// Whether another node has answered the last probe, or the one before and this one is still out.
+    pub fn is_present(&self, id: NodeId) -> bool {
+        self.recent(id).is_some_and(|sample| sample.is_present())
+    }
+
+    /// Whether a node is present, and says that it leads a shard.
+    pub fn claims(&self, id: NodeId, shard: ShardId) -> bool {
+        let has = |shards: &Vec<u32>| shards.binary_search(&shard.0).is_ok();
+        self.is_present(id) && self.led_by.lock().get(&node_of(id)).is_some_and(has)
     }
 }
 
@@ -111,16 +144,17 @@ pub(crate) async fn probe(
     let reply = client.probe(wire::ProbeRequest { route, rpc }).await;
     let reply = reply.inspect_err(|status| tell_refusal(address, status))?.into_inner();
     let (answered, room) = (Instant::now(), Room::from_wire(reply.room));
-    if reply.start != speakers.last(id) {
+    if speakers.greeted(id) != Some(reply.start) {
         greet(sender, client, id).await?;
     }
     if reply.start != speakers.last(id) {
         return Err(Status::unavailable("another process has greeted meanwhile"));
     }
     let priority = reply.priority.unwrap_or(priority::DEFAULT);
-    let clock_ms = reply.clock_ms;
-    probes.note(id, Sample { asked, answered, clock_ms, room, priority, is_gone: false });
-    probes.addresses.learn(sender.node, id, address, &reply);
+    let (id, start, clock_ms) = (node_of(id), reply.start, reply.clock_ms);
+    probes.led_by.lock().insert(id, reply.leads.clone());
+    probes.note(id, Sample { asked, answered, start, clock_ms, room, priority, is_gone: false });
+    probes.addresses.learn(node_of(sender.node), id, address, &reply);
     Ok(reply)
 }
 
@@ -139,7 +173,9 @@ pub(crate) async fn run<S: StateMachine>(inner: Weak<Inner<S>>) {
         let Sender { probes, node, .. } = inner.sender();
         let status = inner.status.borrow().clone();
         let votes = |id: &NodeId| status.voters.contains(id);
-        let is_asked = |id: &NodeId| id != node && (votes(node) || votes(id));
+        let asks_all = probes.asks_all.load(Ordering::Relaxed) || votes(node);
+        let is_asked = |id: &NodeId| id != node && (asks_all || votes(id));
+        probes.led_by.lock().retain(|id, _| status.members.contains_key(id));
         // Who is not asked any more must not seem to have fallen silent.
         probes.samples.lock().retain(|id, _| status.members.contains_key(id) && is_asked(id));
         let candidates = probes.addresses.take_candidates(&status.members);
@@ -165,7 +201,25 @@ impl<S: StateMachine> Consensus<S> {
     /// How long ago a member has answered this process; none if it never has, or if both are learners: those do not
     /// ask each other.
     pub fn silence_of(&self, id: NodeId) -> Option<Duration> {
-        self.probes().samples.lock().get(&id).map(|sample| sample.answered.elapsed())
+        self.probes().samples.lock().get(&node_of(id)).map(|sample| sample.answered.elapsed())
+    }
+
+    /// Whether the node of a member is this one, or answers it at present.
+    pub fn is_present(&self, id: NodeId) -> bool {
+        node_of(id) == node_of(self.node()) || self.probes().is_present(id)
+    }
+
+    /// How many shards with data the node of a member leads, as far as it has told.
+    pub fn leaderships_of(&self, id: NodeId) -> usize {
+        match node_of(id) == node_of(self.node()) {
+            true => self.probes().leads.lock().len(),
+            false => self.probes().led_by.lock().get(&node_of(id)).map_or(0, Vec::len),
+        }
+    }
+
+    /// Has all members asked from now on: the cluster has shards with data.
+    pub fn probe_all(&self) {
+        self.probes().asks_all.store(true, Ordering::Relaxed);
     }
 
     /// For each member but the leader, the index up to which it has the log. Empty if no leader tells.
@@ -202,10 +256,11 @@ impl<S: StateMachine> Consensus<S> {
                 .collect(),
             matched: self.status().matched_by_others(),
             priority: Some(self.priority_of(self.node())),
+            leads: probes.leads.lock().iter().map(|shard| shard.0).collect(),
         })
     }
 
-    fn probes(&self) -> &Arc<Probes> {
+    pub(crate) fn probes(&self) -> &Arc<Probes> {
         &self.sender().probes
     }
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use super::{Probes, Room};
 use crate::consensus::Consensus;
 use crate::machine::StateMachine;
-use crate::types::NodeId;
+use crate::types::{NodeId, node_of};
 
 /// That of a member which has told none.
 pub(super) const DEFAULT: u32 = 100;
@@ -32,7 +32,7 @@ pub(crate) fn rank(priority: u32) -> u32 {
 impl Probes {
     /// What another member has told last.
     pub fn priority_of(&self, id: NodeId) -> u32 {
-        self.samples.lock().get(&id).map_or(DEFAULT, |sample| sample.priority)
+        self.samples.lock().get(&node_of(id)).map_or(DEFAULT, |sample| sample.priority)
     }
 }
 
@@ -68,7 +68,7 @@ impl<S: StateMachine> Consensus<S> {
     /// The priority of a member, as far as it is known here.
     pub fn priority_of(&self, id: NodeId) -> u32 {
         let probes = self.probes();
-        if id == self.node() {
+        if node_of(id) == node_of(self.node()) {
             probes.priority.load(Ordering::Relaxed)
         } else {
             probes.priority_of(id)

@@ -86,7 +86,16 @@ impl SnapshotDir {
 
     /// One that holds nothing, and is nowhere.
     pub(crate) fn none() -> Self {
-        Self::new(PathBuf::new(), Manifest { meta: SnapshotMeta::default(), files: Vec::new() })
+        Self::promised(SnapshotMeta::default())
+    }
+
+    /// One that is yet to be taken. openraft would not start without any, and to take one reads all files.
+    pub(crate) fn promised(meta: SnapshotMeta) -> Self {
+        Self::new(PathBuf::new(), Manifest { meta, files: Vec::new() })
+    }
+
+    pub(crate) fn is_promised(&self) -> bool {
+        self.0.path.as_os_str().is_empty()
     }
 
     /// Which state it holds.
