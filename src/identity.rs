@@ -5,7 +5,8 @@
 //! DATA/CURRENT        names the life in use
 //! DATA/RESERVE        room for when the disk is full
 //! DATA/SEED/          data for the cluster that the first start founds: see `seed`
-//! DATA/life-N/        one membership in one cluster: IDENTITY, PEERS, MARKS, log/, shard-0/
+//! DATA/life-N/        one membership in one cluster: IDENTITY, PEERS, MARKS, log/, shard-0/;
+//!                     SHARDS and shard-S.G/ once it has split: see `roster`
 //! ```
 //! A node that joins another cluster (REPLICAOF) or leaves one with its data begins a new life in
 //! a directory of its own; switching is one atomic rename, so that a crash leaves one of the two.
@@ -17,6 +18,7 @@
 //!   and does not go on unless it is told that the original is gone. Moving the directory changes
 //!   neither; paths and devices change by themselves.
 
+mod roster;
 mod seed;
 
 use std::fs::{File, TryLockError};
@@ -28,6 +30,7 @@ use std::time::UNIX_EPOCH;
 use raft::{ClusterId, NodeId, Starts, replace_file};
 use serde::{Deserialize, Serialize};
 
+pub use roster::{Birth, Listed, Roster};
 pub use seed::Seed;
 
 /// Version of the layout of the data directory, and of IDENTITY.
@@ -191,7 +194,7 @@ impl DataDir {
         let old = self.current()?;
         let number = old.unwrap_or(0) + 1;
         let dir = self.path.join(format!("life-{number}"));
-        let birth = Birth::of(&dir)?;
+        let birth = Origin::of(&dir)?;
         let life = Life { dir, number, identity, birth };
         life.save()?;
         let current = self.path.join("CURRENT");
@@ -245,13 +248,13 @@ fn refuse_foreign(path: &Path) -> Result<(), DataError> {
 
 /// What tells a directory from its copies.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-struct Birth {
+struct Origin {
     inode: u64,
     /// Nanoseconds since 1970, where the file system keeps it.
     at: Option<u64>,
 }
 
-impl Birth {
+impl Origin {
     fn of(dir: &Path) -> Result<Self, DataError> {
         let data = dir.metadata().map_err(|source| DataError::Io { path: dir.into(), source })?;
         let at = data.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
@@ -271,7 +274,7 @@ pub struct Life {
     dir: PathBuf,
     number: u64,
     /// That of the directory in which this life began.
-    birth: Birth,
+    birth: Origin,
     /// Who the node is.
     pub identity: Identity,
 }
@@ -280,6 +283,11 @@ impl Life {
     /// Its number in the data directory.
     pub fn number(&self) -> u64 {
         self.number
+    }
+
+    /// Where all of it is.
+    pub fn dir(&self) -> &Path {
+        &self.dir
     }
 
     /// Where the log is.
@@ -292,7 +300,7 @@ impl Life {
         self.dir.join("PEERS")
     }
 
-    /// Where the shard is.
+    /// Where the system shard is.
     pub fn shard_dir(&self) -> PathBuf {
         self.dir.join("shard-0")
     }
@@ -312,7 +320,7 @@ impl Life {
         if let Some(gone) = gone.filter(|_| self.identity.log.is_some()) {
             return Err(DataError::Missing(gone));
         }
-        let here = Birth::of(&self.dir)?;
+        let here = Origin::of(&self.dir)?;
         if !self.birth.is(here) && !original_is_gone {
             return Err(DataError::Copied(self.dir.clone()));
         }
@@ -364,7 +372,7 @@ fn read_marks(path: PathBuf) -> Result<Marks, DataError> {
     }
 }
 
-fn read_identity(path: &Path) -> Result<(Identity, Birth), DataError> {
+fn read_identity(path: &Path) -> Result<(Identity, Origin), DataError> {
     let record =
         std::fs::read(path).map_err(|source| DataError::Io { path: path.into(), source })?;
     let damaged = || DataError::Damaged(path.into());

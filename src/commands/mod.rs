@@ -49,6 +49,7 @@ mod modules;
 mod murmur;
 mod pika;
 mod pubsub;
+mod reach;
 pub mod restrictions;
 pub mod scripting;
 mod server;
@@ -74,23 +75,27 @@ pub(crate) use keys::{follow, rdb};
 pub use lookups::{likely_key, lookups};
 pub use modules::Module;
 pub use pika::PikaVerb;
+pub use reach::{Merge, Reach, needs_one_shard};
 pub use resp::REDIS_VERSION;
-pub use streams::position;
 pub use table::{
     all, by_id, extend, feature_level, find, keys_of, lookup, lookup_path, names, resolve,
+    resolve_at,
 };
 pub use verbs::{AdminVerb, SessionVerb};
 
 /// The feature level of this version: of the rules by which it can apply the log. To be raised with
 /// every release that adds a command or changes what one does; [`Command::since_level`] tells the
 /// level of a new row, [`Txn::level`] by which rules an old one is to go.
-pub const FEATURE_LEVEL: u32 = 3;
+pub const FEATURE_LEVEL: u32 = 4;
 
 /// The feature level that has brought sessions of clients, the indexes of writes, fenced writes and leases.
 pub const SESSIONS_LEVEL: u32 = 2;
 
 /// The feature level that has brought the ways in and out: migration, replicas of Redis, the change feed.
 pub const MIGRATION_LEVEL: u32 = 3;
+
+/// The feature level that has brought shards.
+pub const SHARDS_LEVEL: u32 = 4;
 
 /// How many databases a client may SELECT. Part of what the log means, hence not a setting.
 pub const DATABASES: u32 = 16;
@@ -173,7 +178,8 @@ impl Command {
     /// As [`read`], for a request that was resolved before.
     pub fn answer(&'static self, view: &View<'_>, request: &[Bytes], seed: u64) -> Result<Reply> {
         let read = || read_args(view, &mut Args::new(self, request), seed);
-        if self.needs_read_budget() { within_read_budget(view, read) } else { read() }
+        let reply = if self.needs_read_budget() { within_read_budget(view, read) } else { read() };
+        if view.steps().met_foreign() { Err(ReplyError::CrossSlot.into()) } else { reply }
     }
 
     /// As [`Command::answer`], but piece by piece if the answer may be long.

@@ -208,7 +208,10 @@ pub fn find(request: &[Bytes]) -> Result<&'static Command, ReplyError> {
 
 /// As [`resolve`], for the log: requests of the server itself are in it, and commands of a later
 /// feature level than `level` are not.
-pub(super) fn resolve_at(level: u32, request: &[Bytes]) -> Result<&'static Command, ReplyError> {
+///
+/// # Errors
+/// There is none, or the request has too few or too many words.
+pub fn resolve_at(level: u32, request: &[Bytes]) -> Result<&'static Command, ReplyError> {
     let command = find_at(level, request)?;
     command.check_arity(request).map(|()| command)
 }

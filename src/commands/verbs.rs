@@ -429,6 +429,8 @@ pub struct Failover {
 /// `CLUSTER`.
 #[derive(Debug, Clone, PartialEq)]
 pub enum ClusterVerb {
+    /// SLOT-STATS.
+    SlotStats(SlotChoice),
     /// This node's id.
     MyId,
     /// This node's shard's id.
@@ -501,4 +503,17 @@ pub enum DebugVerb {
     Object(Bytes),
     /// Write a line to the log.
     Log(String),
+}
+
+/// Of which slots CLUSTER SLOT-STATS tells.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SlotChoice {
+    /// The first one.
+    pub first: u16,
+    /// The last one.
+    pub last: u16,
+    /// If they are ordered by their keys: whether those with most come first.
+    pub most_first: Option<bool>,
+    /// Of how many at most.
+    pub limit: usize,
 }

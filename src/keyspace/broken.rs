@@ -1,19 +1,20 @@
 //! What the bugs of [`raft::Mutant`] do to a keyspace.
 
 use std::io;
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
 use proto::log::v1::{Batch, Entry};
 use raft::Mutant;
 use resp::Reply;
-use storage::{Header, Store, Txn};
+use storage::{Header, Store, Txn, slot_of};
 
 use super::{BatchOutcome, fault};
 
 /// Whether a batch that was applied before is applied again.
-pub fn applies_again() -> bool {
-    Mutant::ForwardWithoutDedup.is_on() || Mutant::ApplyTwiceAfterRestart.is_on()
+pub fn applies_again(txn: &Txn<'_>) -> bool {
+    let is_always = Mutant::ForwardWithoutDedup.is_on() || Mutant::ApplyTwiceAfterRestart.is_on();
+    is_always || (Mutant::RetryAgainAfterSplit.is_on() && txn.is_split())
 }
 
 /// The time that an entry brings.
@@ -46,6 +47,18 @@ pub fn spoil(store: &Store) -> io::Result<()> {
     if Mutant::SnapshotWithoutDeadlines.is_on() {
         let mortal = keys(store)?.into_iter().filter(|(_, header)| header.deadline.is_some());
         change(store, mortal, |txn, key| txn.set_deadline(key, None))?;
+    }
+    Ok(())
+}
+
+/// What a child lacks of its parent.
+///
+/// # Errors
+/// When the store fails.
+pub fn spoil_child(store: &Store, slots: &Range<u16>) -> io::Result<()> {
+    if Mutant::ChildOfOlderState.is_on() {
+        let own = keys(store)?.into_iter().filter(|(key, _)| slots.contains(&slot_of(key)));
+        change(store, own.max_by_key(|(_, header)| header.version), |txn, key| txn.delete(key))?;
     }
     Ok(())
 }

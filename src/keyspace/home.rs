@@ -26,6 +26,12 @@ impl Home {
         Self { dir, options, shared }
     }
 
+    /// The same for another shard, whose store is opened only to be prepared.
+    pub(super) fn beside(&self, dir: &Path) -> Self {
+        let options = Options { background: false, ..self.options.clone() };
+        Self::new(dir.into(), options, self.shared.clone())
+    }
+
     /// The directory of the store in use.
     ///
     /// # Errors

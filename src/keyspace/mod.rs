@@ -17,7 +17,10 @@ mod client_sessions;
 mod home;
 pub mod level;
 mod observer;
+pub mod placement;
 mod sessions;
+pub mod shard;
+pub mod split;
 #[cfg(test)]
 mod tests;
 pub mod users;
@@ -30,14 +33,15 @@ use std::time::Instant;
 use arc_swap::ArcSwap;
 use bytes::{Bytes, BytesMut};
 use proto::log::EntryDecoder;
-use proto::log::v1::{Batch, Entry, Item, Origin, Watch};
-use raft::{Committed, Mutant, Records, StateMachine};
+use proto::log::v1::{Batch, Entry, Item, Origin, Request, Watch};
+use raft::{Committed, Mutant, NodeId, Records, StateMachine};
 use resp::{Protocol, Reply, ReplyError};
 use storage::{PREFETCHED_MAX, Restrictions, Store, Txn, View};
 
 use crate::commands::acl::{Caller, Users};
 use crate::commands::effects::Recorder;
 use crate::commands::{self, SESSIONS_LEVEL, attempt, follow, restrictions};
+use crate::identity::Roster;
 use budget::{Budget, Hurry};
 pub use home::Home;
 pub use observer::{Attempt, Observer};
@@ -85,6 +89,8 @@ pub struct Keyspace {
     /// As the committed state has it, so that no entry has to look.
     has_backlog: bool,
     recorder: Recorder,
+    /// Where its children are listed, and its own id among the members.
+    roster: Option<(Arc<Roster>, NodeId)>,
 }
 
 fn fault(error: storage::Error) -> io::Error {
@@ -108,7 +114,7 @@ impl Keyspace {
     pub fn open(home: Home) -> io::Result<Self> {
         let store = home.open()?;
         let sessions = Sessions::load(&store)?;
-        let users = Arc::new(users::load(&store)?);
+        let users = Arc::new(users::load(&store.view(0, 0))?);
         let is_following = follow::is_on(&store.view(0, 0)).map_err(fault)?;
         let has_backlog = store.view(0, 0).has_backlog().map_err(fault)?;
         let current = Arc::new(ArcSwap::new(store));
@@ -124,6 +130,7 @@ impl Keyspace {
             callers: Vec::new(),
             has_backlog,
             recorder: Recorder::default(),
+            roster: None,
         })
     }
 
@@ -131,6 +138,12 @@ impl Keyspace {
     pub fn observed_by(self, observer: Arc<dyn Observer>) -> Self {
         observer.users_changed(Arc::clone(&self.users));
         Self { observer: Some(observer), ..self }
+    }
+
+    /// It is the replica of this member, and lists those of its children there.
+    #[must_use]
+    pub fn listed_in(self, roster: Arc<Roster>, member: NodeId) -> Self {
+        Self { roster: Some((roster, member)), ..self }
     }
 
     /// The store that readers use.
@@ -155,7 +168,7 @@ impl Keyspace {
         self.recorder = Recorder::default();
         txn.record_effects(self.has_backlog);
         let users_version = self.users.version;
-        for entry in entries {
+        for entry in entries.iter().take_while(|entry| split::slot_in(entry).is_none()) {
             match self.apply_entry(&mut txn, entry, hurry) {
                 Ok((outcome, part)) => {
                     outcomes.push(outcome);
@@ -227,7 +240,7 @@ impl Keyspace {
         };
         match self.sessions.admit(txn, origin)? {
             Admission::Fresh => {}
-            Admission::Repeated(_) | Admission::Forgotten if broken::applies_again() => {}
+            Admission::Repeated(_) | Admission::Forgotten if broken::applies_again(txn) => {}
             Admission::Repeated(replies) => return Ok(BatchOutcome::Repeated(replies)),
             Admission::Forgotten => return Ok(BatchOutcome::Forgotten),
             Admission::Gap => return Ok(BatchOutcome::Gap),
@@ -245,10 +258,14 @@ impl Keyspace {
         before: u64,
     ) -> io::Result<Vec<Reply>> {
         let mut replies = Vec::with_capacity(batch.items.len());
-        let mut user = None;
+        let (mut user, is_split) = (None, txn.is_split());
         for (number, item) in batch.items.iter().enumerate() {
             if number % PREFETCHED_MAX == 0 {
                 prefetch(txn, &batch.items[number..]);
+            }
+            if is_split && let Err(beyond) = placement::check_address(&txn.view(), item) {
+                replies.push(Reply::Error(beyond));
+                continue;
             }
             if !users::admit(&self.users, item) {
                 replies.push(Reply::Error(ReplyError::OutdatedUser));
@@ -273,10 +290,19 @@ impl Keyspace {
                 let changes = first_change..txn.touched().changes().len();
                 self.attempts.push(Attempt::new(origin, item, &reply, changes));
             }
+            let reply = if item.is_part { self.end_part(txn, item, reply)? } else { reply };
             let tells_index = item.wants_index && txn.level() >= SESSIONS_LEVEL;
             replies.push(if tells_index { reply.with_index(index) } else { reply });
         }
         Ok(replies)
+    }
+
+    /// A part may have brought other users.
+    fn end_part(&mut self, txn: &Txn<'_>, item: &Item, reply: Reply) -> io::Result<Reply> {
+        if shard::request_in(item).is_some() {
+            self.users = Arc::new(users::load(&txn.view())?);
+        }
+        Ok(placement::answer_part(&txn.view(), item, reply))
     }
 
     /// Goes on by what the row of the migration says now; see [`follow`].
@@ -340,13 +366,10 @@ fn apply_item(
     budget: &mut Budget,
 ) -> Result<Reply, storage::Error> {
     budget.begin(txn.steps());
-    let done = attempt(txn, |txn| match users::change_in(item) {
-        Some(change) => {
-            *users = Arc::new(users::change(txn, users, change)?);
-            Ok(Reply::OK)
-        }
-        None if item.transaction => exec(txn, item),
-        None => apply_one(txn, item),
+    let done = attempt(txn, |txn| {
+        let done = carry_out(txn, item, users);
+        let is_cross = txn.steps().met_foreign() && !txn.steps().is_cut_short();
+        if is_cross { Err(ReplyError::CrossSlot.into()) } else { done }
     });
     let reply = match done {
         Ok(reply) => reply,
@@ -360,6 +383,22 @@ fn apply_item(
     };
     budget.end(txn.steps());
     Ok(reply)
+}
+
+fn carry_out(txn: &mut Txn<'_>, item: &Item, users: &mut Arc<Users>) -> commands::Result<Reply> {
+    if txn.is_split() {
+        placement::check_whole(&txn.view(), item)?;
+    }
+    if let Some(change) = users::change_in(item) {
+        *users = Arc::new(users::change(txn, users, change)?);
+        Ok(Reply::OK)
+    } else if let Some(args) = shard::request_in(item) {
+        shard::apply(txn, args)
+    } else if item.transaction {
+        exec(txn, item)
+    } else {
+        apply_one(txn, item)
+    }
 }
 
 fn admit(txn: &Txn<'_>, item: &Item) -> Result<(), ReplyError> {
@@ -382,11 +421,21 @@ fn exec(txn: &mut Txn<'_>, item: &Item) -> commands::Result<Reply> {
     answer_all(item, |request| attempt(txn, |txn| commands::run(txn, request)))
 }
 
-/// Answers a transaction that changes nothing, outside of the log. `seed` is the caller's chance.
+/// Answers an item that changes nothing, outside of the log. `seed` is the caller's chance.
 ///
 /// # Errors
-/// A fault, or that it is more work than the view may be.
-pub fn read_transaction(view: &mut View<'_>, item: &Item, seed: u64) -> commands::Result<Reply> {
+/// Its own, a fault, or that it is more work than the view may be.
+pub fn read_item(view: &mut View<'_>, item: &Item, seed: u64) -> commands::Result<Reply> {
+    placement::check(view, item)?;
+    view.select(item.db);
+    let reply = match item.requests.first().filter(|_| !item.transaction) {
+        Some(Request { args }) => commands::resolve_at(u32::MAX, args)?.answer(view, args, seed)?,
+        None => read_transaction(view, item, seed)?,
+    };
+    Ok(placement::answer_part(view, item, reply))
+}
+
+fn read_transaction(view: &mut View<'_>, item: &Item, seed: u64) -> commands::Result<Reply> {
     if !watches_hold(view, &item.watches)? {
         return Ok(Reply::NullArray);
     }
@@ -439,6 +488,9 @@ impl StateMachine for Keyspace {
     }
 
     fn apply(&mut self, entries: &[Committed], records: Records<'_>) -> io::Result<Vec<Outcome>> {
+        if let Some(at) = entries.first().and_then(split::slot_in) {
+            return self.split(at, records(1)).map(|()| vec![Outcome::new()]);
+        }
         let outcomes = self.apply_within(None, entries, records)?;
         outcomes.ok_or_else(|| io::Error::other("work without a limit was cut short"))
     }
@@ -449,7 +501,8 @@ impl StateMachine for Keyspace {
         applied: &Bytes,
     ) -> io::Result<Option<Vec<Outcome>>> {
         let store = self.current.load();
-        if !store.has_room() || store.reads_files() {
+        let splits = entries.iter().any(|entry| split::slot_in(entry).is_some());
+        if splits || !store.has_room() || store.reads_files() {
             return Ok(None);
         }
         drop(store);
@@ -463,7 +516,7 @@ impl StateMachine for Keyspace {
 
     fn checkpointer(&mut self) -> io::Result<raft::Checkpointer> {
         let store = self.current.load_full();
-        Ok(Box::new(move |dir| store.checkpoint(dir).map_err(unless_full)))
+        Ok(Box::new(move |dir| checkpoint(&store, dir)))
     }
 
     fn applied_in(dir: &Path) -> io::Result<Option<Bytes>> {
@@ -474,7 +527,7 @@ impl StateMachine for Keyspace {
         let store = self.home.switch_to(dir)?;
         broken::spoil(&store)?;
         self.sessions = Sessions::load(&store)?;
-        self.users = Arc::new(users::load(&store)?);
+        self.users = Arc::new(users::load(&store.view(0, 0))?);
         self.is_following = follow::is_on(&store.view(0, 0)).map_err(fault)?;
         self.has_backlog = store.view(0, 0).has_backlog().map_err(fault)?;
         self.observer.iter().for_each(|observer| observer.users_changed(Arc::clone(&self.users)));
@@ -483,6 +536,15 @@ impl StateMachine for Keyspace {
         self.observer.iter().for_each(|observer| observer.replaced());
         Ok(())
     }
+}
+
+/// No member may skip a split by a snapshot before the child has a quorum: it would not bear it. The checkpoint may be of
+/// a later state than the one before it, so that is looked at afterwards, too.
+fn checkpoint(store: &Store, dir: &Path) -> io::Result<()> {
+    let check = || if store.is_new_parent() { Err(io::ErrorKind::WouldBlock) } else { Ok(()) };
+    check()?;
+    store.checkpoint(dir).map_err(unless_full)?;
+    Ok(check()?)
 }
 
 /// What a client is told when the answers of an applied batch are gone.

@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use proto::log::v1::{Item, Origin};
 use resp::Reply;
 use storage::{Store, Touched};
@@ -39,6 +40,8 @@ pub struct Attempt {
     pub db: u32,
     /// What it goes on waiting for; nothing, if it has got its answer or has left.
     pub wait: Option<Wait>,
+    /// The request that says so; else empty.
+    pub in_vain: Vec<Bytes>,
     /// Which of the changes that are told with it are its own.
     pub changes: Range<usize>,
 }
@@ -46,8 +49,20 @@ pub struct Attempt {
 impl Attempt {
     pub(super) fn new(origin: Origin, item: &Item, reply: &Reply, changes: Range<usize>) -> Self {
         let in_vain = item.requests.first().filter(|_| commands::is_nothing(reply));
-        let wait = in_vain.and_then(|it| commands::resolve(&it.args).ok()?.wait_of(&it.args));
+        let in_vain = in_vain.map(|request| request.args.clone()).unwrap_or_default();
         let Origin { node, incarnation, .. } = origin;
-        Self { waiter: item.waiter, node, incarnation, db: item.db, wait, changes }
+        Self::of(item.waiter, [node, incarnation], item.db, in_vain, changes)
+    }
+
+    /// That of a waiter at a node in one of its runs.
+    pub fn of(
+        waiter: u64,
+        [node, incarnation]: [u64; 2],
+        db: u32,
+        in_vain: Vec<Bytes>,
+        changes: Range<usize>,
+    ) -> Self {
+        let wait = commands::resolve(&in_vain).ok().and_then(|command| command.wait_of(&in_vain));
+        Self { waiter, node, incarnation, db, wait, in_vain, changes }
     }
 }

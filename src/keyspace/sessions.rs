@@ -126,6 +126,20 @@ pub fn last_incarnation(store: &Store, node: u64) -> io::Result<u64> {
     Ok(Sessions::load(store)?.by_node.get(&node).map_or(0, |session| session.incarnation))
 }
 
+/// Ends the sessions of all nodes.
+pub(super) fn forget_all(txn: &mut Txn<'_>) -> io::Result<()> {
+    let mut names = Vec::new();
+    for prefix in [SESSIONS, ANSWERS] {
+        let keep = |name: &[u8], _: &[u8]| {
+            names.push(name.to_vec());
+            ControlFlow::Continue(())
+        };
+        txn.view().for_each_system(prefix, keep).map_err(io::Error::other)?;
+    }
+    names.iter().for_each(|name| txn.delete_system(name));
+    Ok(())
+}
+
 /// The answers of a batch as they are kept. What is too long is not encoded to find that out.
 fn kept(answers: &[Reply]) -> Bytes {
     let mut encoded = BytesMut::with_capacity(16 * answers.len());

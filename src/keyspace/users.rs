@@ -16,9 +16,9 @@ use std::io;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use proto::log::v1::Item;
+use proto::log::v1::{Item, Request};
 use resp::{Reply, ReplyError, number};
-use storage::{Store, Txn};
+use storage::{Txn, View};
 
 use super::fault;
 use crate::commands::Result;
@@ -31,11 +31,18 @@ pub const SERVER: u64 = u64::MAX;
 const CHANGE: &str = "TALUS.USERS";
 const VERSION_ROW: &[u8] = b"users";
 const USER_ROWS: &[u8] = b"user:";
+/// What the names of all their rows begin with.
+pub(super) const ROWS: [&[u8]; 2] = [VERSION_ROW, USER_ROWS];
 
 /// The request that makes changes to `users`, unless somebody else comes first.
 pub fn change_request(users: &Users, changes: Vec<Change>) -> Vec<Bytes> {
     let changes = changes.into_iter().flat_map(|it| [it.name, it.rules]).map(Bytes::from);
     [CHANGE.into(), users.version.to_string().into()].into_iter().chain(changes).collect()
+}
+
+/// The item for a request of the server itself.
+pub fn own_item(args: Vec<Bytes>) -> Item {
+    Item { requests: vec![Request { args }], user: SERVER, ..Item::default() }
 }
 
 /// Whether a reply says that its request was made for users that have changed since.
@@ -89,9 +96,9 @@ fn change_one(txn: &mut Txn<'_>, users: &mut Users, name: &[u8], rules: &[u8]) -
     Ok(())
 }
 
-/// The users that a store holds.
-pub(super) fn load(store: &Store) -> io::Result<Users> {
-    let (view, mut users) = (store.view(0, 0), Users::default());
+/// The users that a state holds.
+pub(super) fn load(view: &View<'_>) -> io::Result<Users> {
+    let mut users = Users::default();
     let Some(version) = view.system(VERSION_ROW).map_err(fault)? else { return Ok(users) };
     let damaged = || io::Error::other("a row of the users is damaged");
     users.version = split_number(&version).ok_or_else(damaged)?.0;

@@ -191,7 +191,7 @@ impl Gatekeeper for OpenDoor {
         Door::Standalone
     }
 
-    fn leader_elsewhere(&self) -> Option<String> {
+    fn leader_elsewhere(&self, _: u16) -> Option<String> {
         None
     }
 

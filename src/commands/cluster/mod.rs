@@ -9,7 +9,7 @@ use super::command::{Command, Local, Parse, at_least, exactly};
 use super::errors::refuse;
 use super::hints::{Category, Group};
 use super::introspection::Help;
-use super::verbs::{AdminVerb, ClusterVerb, SessionVerb};
+use super::verbs::{AdminVerb, ClusterVerb, SessionVerb, SlotChoice};
 use super::{Args, Arity, Result};
 
 const CHANGES: &[&str] = &["nondeterministic_output"];
@@ -37,6 +37,12 @@ static CLUSTER: &[Command] = &Command::family(
             Ok(AdminVerb::Cluster(ClusterVerb::CountKeysInSlot(slot)))
         })
         .docs("3.0.0", "O(1)", "Returns how many keys a slot has.", "slot:integer"),
+        ask("cluster|slot-stats", at_least(4), slot_stats).tips(CHANGES).docs(
+            "8.2.0",
+            "O(N) where N is the number of keys in the slots",
+            "Returns how many keys slots have.",
+            "{SLOTSRANGE start-slot:integer end-slot:integer | ORDERBY metric} [LIMIT limit:integer] [ASC | DESC]",
+        ),
         refused("cluster|delslots", at_least(3), |_| Err(refuse(NO_SLOTS)), "slot:integer..."),
         ask("cluster|failover", at_least(2), failover).for_admins().no_script().docs(
             "3.0.0",
@@ -178,6 +184,25 @@ fn slot(args: &mut Args<'_>, otherwise: &'static str) -> Result<u16, ReplyError>
 }
 
 /// CLUSTER GETKEYSINSLOT slot count
+fn slot_stats(args: &mut Args<'_>) -> Result<AdminVerb, ReplyError> {
+    let all =
+        SlotChoice { first: 0, last: storage::SLOTS - 1, most_first: None, limit: usize::MAX };
+    let invalid = "ERR Invalid or out of range slot";
+    let choice = match args.either("SLOTSRANGE", "ORDERBY").ok_or(ReplyError::Syntax)? {
+        true => SlotChoice { first: slot(args, invalid)?, last: slot(args, invalid)?, ..all },
+        false if args.keyword("KEY-COUNT") => {
+            let limit =
+                if args.keyword("LIMIT") { args.number_or(ReplyError::NotPositive)? } else { 16 };
+            SlotChoice { most_first: args.either("DESC", "ASC").or(Some(true)), limit, ..all }
+        }
+        false => return Err(refuse("ERR Unrecognized sort metric for ORDERBY.")),
+    };
+    if choice.first > choice.last || choice.last > all.last {
+        return Err(refuse(invalid));
+    }
+    Ok(AdminVerb::Cluster(ClusterVerb::SlotStats(choice)))
+}
+
 fn keys_in_slot(args: &mut Args<'_>) -> Result<AdminVerb, ReplyError> {
     const INVALID: &str = "ERR Invalid slot or number of keys";
     let slot = slot(args, INVALID)?;

@@ -1,4 +1,4 @@
-//! EXISTS, TOUCH, TYPE, DBSIZE.
+//! EXISTS, TOUCH, TYPE, DBSIZE, and the version that WATCH notes.
 
 use bytes::Bytes;
 use resp::{Reply, ReplyError};
@@ -32,6 +32,23 @@ impl<const IS_USE: bool> Read for Count<IS_USE> {
     }
 }
 
+/// TALUS.VERSION key
+pub(super) struct Version {
+    key: Bytes,
+}
+
+impl Parse for Version {
+    fn parse(args: &mut Args<'_>) -> Result<Self, ReplyError> {
+        Ok(Self { key: args.bytes()? })
+    }
+}
+
+impl Read for Version {
+    fn read(&self, view: &View<'_>) -> Result<Reply> {
+        Ok(Reply::Integer(view.version(&self.key)?.cast_signed()))
+    }
+}
+
 /// TYPE key
 pub(super) struct Type {
     key: Bytes,
@@ -61,6 +78,6 @@ impl Parse for DbSize {
 
 impl Read for DbSize {
     fn read(&self, view: &View<'_>) -> Result<Reply> {
-        Ok(Reply::count(view.key_count()))
+        Ok(Reply::count(view.own_key_count()?))
     }
 }

@@ -327,6 +327,9 @@ pub(super) static SERVER_TABLE: &[Command] = &Command::family(
                 "Applies what the source of a migration has sent.",
                 "expected progress source [word...]",
             ),
+        Command::read::<exists::Version>("talus.version", exactly(2), key_specs::LOOK)
+            .internal()
+            .docs("7.2.0", "O(1)", "Returns a number that changes with a key.", "key"),
         Command::write::<Sweep>("talus.sweep", exactly(2), key_specs::NO_KEYS)
             .internal()
             .event("hexpired")

@@ -18,7 +18,8 @@ const REPLACED: &[(&str, &str)] = &[
     (
         "slotsmgrtone slotsmgrtslot slotsmgrttagone slotsmgrttagslot slotsmgrttagslot-async \
          slotsmgrt-async-cancel slotsmgrt-async-status slotsmgrt-exec-wrapper",
-        "every node serves all slots; use DUMP and RESTORE to move keys to another cluster",
+        "slots move as whole shards, by talus cluster split and talus cluster balance; use DUMP and \
+         RESTORE to move keys to another cluster",
     ),
 ];
 

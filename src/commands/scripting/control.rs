@@ -45,6 +45,9 @@ impl Control {
         let args = &mut Args::new(command, request);
         let reply = within_read_budget(view, || super::answer(view, args, seed, Some(self)));
         self.end();
+        if view.steps().met_foreign() {
+            return Err(resp::ReplyError::CrossSlot.into());
+        }
         let _ = out.reply(&reply?);
         Ok(())
     }

@@ -54,6 +54,7 @@ pub struct ScriptHost<'a, 's> {
     /// The database that the script has selected: its caller's stays as it is.
     db: u32,
     level: u32,
+    is_split: bool,
     /// Why it is aborted, if it is.
     reason: Error,
 }
@@ -80,8 +81,9 @@ impl<'a, 's> ScriptHost<'a, 's> {
         script: impl FnOnce(&mut Self) -> Result<Reply, Abort>,
     ) -> Result<Reply> {
         let (db, level, caller) = data.look(|view| (view.db(), view.level(), view.caller()));
+        let is_split = data.look(|view| view.is_split());
         let mut host =
-            Self { data, may_write, declared, caller, db, level, reason: Error::TooMuch };
+            Self { data, may_write, declared, caller, db, level, is_split, reason: Error::TooMuch };
         let reply = script(&mut host);
         if let Data::Log(txn) = host.data {
             txn.select(db);
@@ -104,6 +106,8 @@ impl<'a, 's> ScriptHost<'a, 's> {
         let waits = command.wait_of(request).map(|wait| wait.want);
         if command.is_refused_in_scripts() {
             Err(not_allowed())
+        } else if self.is_split && !command.stays_with_keys() {
+            Err(commands::needs_one_shard(&format!("'{}' in a script", command.name)))
         } else if command.is_write() && !self.may_write {
             Err(read_only())
         } else if matches!(waits, Some(Want::Entry | Want::Delivery(_))) {

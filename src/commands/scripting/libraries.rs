@@ -16,6 +16,8 @@ use crate::commands::Result;
 use crate::commands::errors::refuse;
 
 const LIBRARIES: &[u8] = b"libraries";
+/// What the names of all their rows begin with.
+pub const ROWS: [&[u8]; 4] = [LIBRARIES, b"library/", b"bytecode/", b"function/"];
 pub const BYTES_MAX: usize = 8 << 20;
 /// What registering the functions of a library may take. It is done again for every call.
 const LOAD_STEPS_MAX: u64 = 50_000_000;

@@ -28,6 +28,7 @@ pub use control::Control;
 use eval::Eval;
 pub(super) use eval::answer;
 pub use function::stats;
+pub use libraries::ROWS as LIBRARY_ROWS;
 pub(super) use libraries::sources as library_sources;
 pub use routing::{LogNeed, changes_no_data, is_query, log_need};
 pub use rows::Usage;

@@ -26,8 +26,7 @@ use len::XLen;
 use pending::XPending;
 pub(super) use progress::Progress;
 use range::{XRange, XRevRange};
-use read::XRead;
-pub use read::position;
+use read::{Position, XRead};
 use readgroup::XReadGroup;
 use setid::XSetId;
 use trim::XTrim;
@@ -125,6 +124,12 @@ pub(super) static TABLE: &[Command] = &Command::family(
             RANGE,
             "Returns the entries between two ids.",
             "key start end [COUNT count:integer]",
+        ),
+        Command::read::<Position>("talus.position", exactly(3), key_specs::LOOK).internal().docs(
+            "7.2.0",
+            "O(log(N))",
+            "Returns an id that will mean later what another one means now, and whether there are entries after it.",
+            "key id",
         ),
         Command::read::<XRead>("xread", at_least(4), key_specs::XREAD).blocks::<XRead>().docs(
             "5.0.0",

@@ -159,11 +159,24 @@ impl Block for XRead {
     }
 }
 
-/// For a client of XREAD that waits: an id that will mean later what `id` means now, and whether the stream has
-/// entries after it.
-pub fn position(view: &View<'_>, key: &[u8], id: &Bytes) -> Result<(Bytes, bool)> {
-    let stream = view.stream(key)?;
-    let after = after(&stream, id)?;
-    let lasting = if id == "$" { after.to_string().into() } else { id.clone() };
-    Ok((lasting, stream.last_id()?.is_some_and(|last| last > after)))
+/// TALUS.POSITION key id: for a client of XREAD that waits.
+pub(super) struct Position {
+    key: Bytes,
+    id: Bytes,
+}
+
+impl Parse for Position {
+    fn parse(args: &mut Args<'_>) -> Result<Self, ReplyError> {
+        Ok(Self { key: args.bytes()?, id: args.bytes()? })
+    }
+}
+
+impl Read for Position {
+    fn read(&self, view: &View<'_>) -> Result<Reply> {
+        let stream = view.stream(&self.key)?;
+        let after = after(&stream, &self.id)?;
+        let lasting = if self.id == "$" { after.to_string().into() } else { self.id.clone() };
+        let has_more = stream.last_id()?.is_some_and(|last| last > after);
+        Ok(Reply::Array(vec![Reply::Bulk(lasting), Reply::count(has_more)]))
+    }
 }
