@@ -42,7 +42,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// How long members are waited for that are asked something.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 
-/// The way of messages to the other members. It ends when this is dropped.
+/// The way of messages to the other members. It ends with the last handle.
+#[derive(Clone)]
 pub struct Broadcast {
     inner: Arc<Inner>,
 }

@@ -12,6 +12,7 @@
 //! Invariants
 //! * Batches are sent in the order of their numbers, each naming the one before it.
 //! * An answer is definite (`CLUSTERDOWN`) only if no send of the batch can have been proposed.
+//! * A process has one router for each shard, whether it has a replica of it or not: a new one would count from 1 again.
 //! * Everything that waits has a deadline, and the bytes that wait have a limit.
 
 mod broadcast;
@@ -24,19 +25,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use proto::log::v1::Item;
-use raft::{Consensus, NodeId, Peers, ShardId};
+use raft::{NodeId, Peers, ShardId, Status, node_of};
 use resp::{Reply, ReplyError};
 use tokio::runtime::Handle;
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 
-use crate::clock::LogClock;
-use crate::keyspace::Keyspace;
 use crate::telemetry::Metrics;
 use crate::telemetry::traces::Parent;
-use crate::threads::Threads;
+use crate::threads::{Place, Threads};
 use link::Link;
 use outbox::{Outbox, Route, Verdict};
 use packer::Done;
@@ -44,7 +44,7 @@ use packer::Done;
 pub use broadcast::Broadcast;
 pub use outbox::uncertain;
 pub use packer::{Hold, Packer, PackerLimits};
-pub use service::ForwardStream;
+pub use service::{ForwardStream, serve_forward};
 
 /// What a client hears when nothing is written here because the node is about to change clusters.
 const CLOSED: &str = "this node is about to follow another one; nothing was written";
@@ -78,11 +78,11 @@ pub struct RouterContext {
     pub incarnation: u64,
     /// Where its tasks run.
     pub threads: Threads,
-    /// The clock by which it proposes log time.
-    pub clock: LogClock,
+    /// The status of the system shard, which says where nodes are.
+    pub nodes: watch::Receiver<Status>,
 }
 
-/// Carries the writes of this node's clients to the leader. A cheap handle.
+/// Carries the writes of this node's clients to the leader of one shard. A cheap handle.
 #[derive(Clone)]
 pub struct Router {
     inner: Arc<Inner>,
@@ -91,50 +91,63 @@ pub struct Router {
 /// What the handles share; named by the packer to tell it what became of its batches.
 pub struct Inner {
     context: RouterContext,
-    consensus: Consensus<Keyspace>,
     peers: Peers,
     telemetry: Arc<Metrics>,
-    packer: Packer,
+    /// That of this node's replica, while it has one.
+    packer: ArcSwapOption<Packer>,
+    /// Who may lead, the likeliest first, and since which term.
+    guesses: Mutex<(u64, Vec<NodeId>)>,
     outbox: Mutex<Outbox>,
     link: Mutex<Option<Link>>,
     /// Something waits to be sent, and soon will be.
     is_due: AtomicBool,
+    /// A task looks after deadlines. Changes together with what is in the outbox.
+    is_timed: AtomicBool,
     /// No more writes are taken. Changes and counts together with what is in the outbox.
     is_closed: AtomicBool,
 }
 
 impl Router {
-    /// A router over the consensus of a shard; starts its timer and its watch of the leader.
-    pub fn start(
+    /// One that knows of no leader yet.
+    pub fn new(
         context: RouterContext,
-        consensus: Consensus<Keyspace>,
         peers: Peers,
         telemetry: Arc<Metrics>,
         limits: RouterLimits,
-        packer_limits: PackerLimits,
     ) -> Self {
-        let packer = Packer::new(
-            consensus.clone(),
-            Arc::clone(&telemetry),
-            packer_limits,
-            context.threads.clone(),
-            context.clock.clone(),
-        );
         let outbox = Outbox::new(context.node, context.incarnation, limits);
         let inner = Arc::new(Inner {
             context,
-            consensus,
             peers,
             telemetry,
-            packer,
+            packer: ArcSwapOption::empty(),
+            guesses: Mutex::default(),
             outbox: Mutex::new(outbox),
             link: Mutex::new(None),
             is_due: AtomicBool::default(),
+            is_timed: AtomicBool::default(),
             is_closed: AtomicBool::default(),
         });
-        inner.home().spawn(watch_leader(Arc::downgrade(&inner)));
-        inner.home().spawn(watch_deadlines(Arc::downgrade(&inner)));
         Self { inner }
+    }
+
+    /// This node has a replica of the shard from now on, and follows the leader that this one knows.
+    pub fn attach(&self, packer: Packer) {
+        let status = packer.consensus().watch();
+        self.inner.packer.store(Some(Arc::new(packer)));
+        self.inner.home().spawn(watch_leader(Arc::downgrade(&self.inner), status));
+    }
+
+    /// It has none any more.
+    pub fn detach(&self) {
+        self.inner.packer.store(None);
+        self.inner.reroute();
+    }
+
+    /// These nodes may lead, the likeliest first. Where no replica tells better, they are tried in turn.
+    pub fn guess(&self, term: u64, nodes: Vec<NodeId>) {
+        *self.inner.guesses.lock() = (term, nodes);
+        self.inner.reroute();
     }
 
     /// Hands over commands of one connection; their replies come in the same order. Their way is a part of
@@ -142,9 +155,9 @@ impl Router {
     ///
     /// # Errors
     /// `BUSY` when too much is waiting, `CLUSTERDOWN` when it is closed: nothing was proposed.
-    pub fn submit(
+    pub fn submit<'i>(
         &self,
-        items: &[Item],
+        items: impl IntoIterator<Item = &'i Item>,
         trace: Option<&Parent>,
     ) -> Result<oneshot::Receiver<Vec<Reply>>, ReplyError> {
         let answer = self.inner.accept(items, trace)?;
@@ -152,12 +165,6 @@ impl Router {
             self.inner.home().spawn(send_soon(Arc::clone(&self.inner)));
         }
         Ok(answer)
-    }
-
-    /// The time that this node would give the log, in milliseconds since the Unix epoch: by it a key
-    /// is due.
-    pub fn now_ms(&self) -> u64 {
-        self.inner.context.clock.now_ms()
     }
 
     /// Takes no more writes, and returns when those that it has taken are answered.
@@ -177,22 +184,31 @@ impl Router {
     pub fn waiting_bytes(&self) -> usize {
         self.inner.outbox.lock().bytes()
     }
-
-    /// What proposes the batches of all nodes while this one leads.
-    pub fn packer(&self) -> Packer {
-        self.inner.packer.clone()
-    }
 }
 
 impl Inner {
     /// Where work for clients is done now.
     fn home(&self) -> &Handle {
-        self.context.threads.home(&self.consensus)
+        let (threads, packer) = (&self.context.threads, self.packer.load());
+        packer.as_ref().map_or(threads.at(Place::Clients), |it| threads.home(it.consensus()))
     }
 
-    fn accept(
+    /// The node that leads, with its term: as this node's replica knows, or else by a guess.
+    fn leader(&self) -> (u64, Option<NodeId>) {
+        let known = |status: &Status| {
+            let hears = status.leader.is_some() || status.voters.contains(&status.node);
+            hears.then_some((status.term, status.leader.map(node_of)))
+        };
+        let known = self.packer.load().as_ref().and_then(|it| it.consensus().glance(known));
+        known.unwrap_or_else(|| {
+            let (term, nodes) = &*self.guesses.lock();
+            (*term, nodes.first().copied())
+        })
+    }
+
+    fn accept<'i>(
         self: &Arc<Self>,
-        items: &[Item],
+        items: impl IntoIterator<Item = &'i Item>,
         trace: Option<&Parent>,
     ) -> Result<oneshot::Receiver<Vec<Reply>>, ReplyError> {
         // Locked first: whoever closes the router and finds the outbox empty knows that it stays so.
@@ -201,6 +217,14 @@ impl Inner {
             return Err(ReplyError::ClusterDown(CLOSED.into()));
         }
         let answer = outbox.accept(items, trace, Instant::now())?;
+        let is_first = !self.is_timed.swap(true, Ordering::Relaxed);
+        if is_first {
+            self.home().spawn(watch_deadlines(Arc::downgrade(self)));
+        }
+        if is_first && outbox.stuck() {
+            let (term, leader) = self.leader();
+            outbox.route_to(term, leader);
+        }
         if outbox.waiting_commands() >= ENOUGH_COMMANDS {
             self.pump(&mut outbox);
         }
@@ -212,33 +236,38 @@ impl Inner {
         while let Some(shipment) = outbox.next_shipment() {
             match shipment.route {
                 Route::Local => {
+                    let Some(packer) = &*self.packer.load() else {
+                        return outbox.complete(
+                            shipment.sequence,
+                            shipment.epoch,
+                            Verdict::NotLeader,
+                        );
+                    };
                     let done = Done::Local {
                         router: Arc::downgrade(self),
                         sequence: shipment.sequence,
                         epoch: shipment.epoch,
                     };
                     let outbox::Shipment { batch, commands, since, traces, .. } = shipment;
-                    self.packer.push(batch, commands, since, traces, done);
+                    packer.push(batch, commands, since, traces, done);
                 }
-                Route::Remote(leader) => self.forward(leader, shipment),
+                Route::Remote(leader) => self.forward(leader, shipment, outbox),
             }
         }
     }
 
-    fn forward(self: &Arc<Self>, leader: NodeId, shipment: outbox::Shipment) {
+    fn forward(self: &Arc<Self>, leader: NodeId, shipment: outbox::Shipment, outbox: &mut Outbox) {
         let mut link = self.link.lock();
         if link.as_ref().is_none_or(|l| l.epoch() != shipment.epoch) {
             *link = self.connect(leader, shipment.epoch);
         }
-        if let Some(link) = link.as_ref() {
-            self.telemetry.counters.requests_forwarded.add(shipment.commands as u64);
-            link.send(shipment);
-        }
+        let Some(link) = link.as_ref() else { return outbox.lost(shipment.epoch) };
+        self.telemetry.counters.requests_forwarded.add(shipment.commands as u64);
+        link.send(shipment);
     }
 
     fn connect(self: &Arc<Self>, leader: NodeId, epoch: u64) -> Option<Link> {
-        let status = self.consensus.status();
-        let node = status.members.get(&leader)?;
+        let node = self.context.nodes.borrow().members.get(&leader)?.clone();
         let route = proto::node::v1::Route {
             cluster: self.context.cluster.clone(),
             shard: self.context.shard.0,
@@ -246,7 +275,7 @@ impl Inner {
             source: self.context.node,
             ..proto::node::v1::Route::default()
         };
-        let channel = self.peers.channel(node).ok()?;
+        let channel = self.peers.channel(&node).ok()?;
         Some(Link::open(self.home(), channel, route, epoch, Arc::downgrade(self)))
     }
 
@@ -268,20 +297,30 @@ impl Inner {
         outbox.lost(epoch);
     }
 
-    fn reroute(self: &Arc<Self>, term: u64, leader: Option<NodeId>) {
+    fn reroute(self: &Arc<Self>) {
         let mut outbox = self.outbox.lock();
+        let (term, leader) = self.leader();
         outbox.route_to(term, leader);
         self.pump(&mut outbox);
     }
 
-    fn tick(self: &Arc<Self>) {
+    /// Returns whether anything is left to look after.
+    fn tick(self: &Arc<Self>) -> bool {
         let mut outbox = self.outbox.lock();
         outbox.expire(Instant::now());
         if outbox.stuck() {
-            let status = self.consensus.status();
-            outbox.route_to(status.term, status.leader);
+            if let (_, nodes) = &mut *self.guesses.lock()
+                && !nodes.is_empty()
+            {
+                nodes.rotate_left(1);
+            }
+            let (term, leader) = self.leader();
+            outbox.route_to(term, leader);
         }
         self.pump(&mut outbox);
+        let is_timed = outbox.bytes() > 0;
+        self.is_timed.store(is_timed, Ordering::Relaxed);
+        is_timed
     }
 }
 
@@ -293,21 +332,17 @@ async fn send_soon(router: Arc<Inner>) {
     router.pump(&mut router.outbox.lock());
 }
 
-/// Follows the leader of the shard until the router is gone.
-async fn watch_leader(router: Weak<Inner>) {
-    let Some(mut status) = router.upgrade().map(|r| r.consensus.watch()) else { return };
+/// Follows the leader that a replica knows, until that or the router is gone.
+async fn watch_leader(router: Weak<Inner>, mut status: watch::Receiver<Status>) {
     let mut last = None;
     loop {
-        let (term, leader) = {
-            let now = status.borrow_and_update();
-            (now.term, now.leader)
-        };
+        let leader = status.borrow_and_update().leader;
         let Some(inner) = router.upgrade() else { return };
         if leader.is_some() && leader != last {
             inner.telemetry.counters.leader_changes.add(u64::from(last.is_some()));
             last = leader;
         }
-        inner.reroute(term, leader);
+        inner.reroute();
         drop(inner);
         if status.changed().await.is_err() {
             return;
@@ -315,12 +350,12 @@ async fn watch_leader(router: Weak<Inner>) {
     }
 }
 
-/// Ends waits that took too long, and retries what had to wait.
+/// Ends waits that took too long, and retries what had to wait, until nothing waits.
 async fn watch_deadlines(router: Weak<Inner>) {
-    let mut ticks = tokio::time::interval(Duration::from_millis(20));
     loop {
-        ticks.tick().await;
-        let Some(inner) = router.upgrade() else { return };
-        inner.tick();
+        tokio::time::sleep(Duration::from_millis(20)).await;
+        if !router.upgrade().is_some_and(|inner| inner.tick()) {
+            return;
+        }
     }
 }

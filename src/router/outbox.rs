@@ -139,9 +139,9 @@ impl Outbox {
     ///
     /// # Errors
     /// `BUSY` when the limit of waiting bytes is reached.
-    pub fn accept(
+    pub fn accept<'i>(
         &mut self,
-        items: &[Item],
+        items: impl IntoIterator<Item = &'i Item>,
         trace: Option<&Parent>,
         now: Instant,
     ) -> Result<oneshot::Receiver<Vec<Reply>>, ReplyError> {
@@ -149,11 +149,11 @@ impl Outbox {
             return Err(ReplyError::Raw("BUSY too many writes are waiting for the log".into()));
         }
         let before = self.waiting.len();
-        items.iter().for_each(|item| put_item(item, &mut self.waiting));
-        self.waiting_commands += items.len();
+        let commands = items.into_iter().map(|item| put_item(item, &mut self.waiting)).count();
+        self.waiting_commands += commands;
         let (answer, replies) = oneshot::channel();
         self.waiting_tickets.push_back(Ticket {
-            commands: items.len(),
+            commands,
             bytes: self.waiting.len() - before,
             answer,
             since: now,

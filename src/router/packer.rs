@@ -157,6 +157,17 @@ impl Packer {
         Self { inner: Arc::new(inner) }
     }
 
+    /// To which it proposes.
+    pub fn consensus(&self) -> &Consensus<Keyspace> {
+        &self.inner.consensus
+    }
+
+    /// The time that this node would give the log, in milliseconds since the Unix epoch: by it a key
+    /// is due.
+    pub fn now_ms(&self) -> u64 {
+        self.inner.clock.now_ms()
+    }
+
     fn home(&self) -> &Handle {
         self.inner.threads.home(&self.inner.consensus)
     }
@@ -177,10 +188,22 @@ impl Packer {
             let busy = ReplyError::Raw("BUSY too many writes are waiting at the leader".into());
             return done.tell(Verdict::Refused(busy));
         }
+        if self.inner.consensus.stir() {
+            self.await_quorum(state.holds.begin());
+        }
         state.waiting_bytes += batch.len();
         state.waiting_commands += commands;
         state.waiting.push_back(Waiting { batch, commands, since, traces, done });
         self.pump(&mut state);
+    }
+
+    /// Ends a hold when the voters have heard that their leader rests no more.
+    fn await_quorum(&self, number: u64) {
+        let hold = Hold { packer: self.clone(), number };
+        self.home().spawn(async move {
+            // If they have not, the entries find that out.
+            let _ = tokio::time::timeout(HOLD_MAX, hold.packer.consensus().read_index()).await;
+        });
     }
 
     /// What the next entries are to name as the price of a row.
@@ -380,7 +403,7 @@ impl Done {
         }
     }
 
-    fn tell(self, verdict: Verdict) {
+    pub(super) fn tell(self, verdict: Verdict) {
         match self {
             Self::Local { router, sequence, epoch } => {
                 if let Some(router) = router.upgrade() {

@@ -13,31 +13,39 @@ use tonic::{Status, Streaming};
 
 use super::Router;
 use super::link::TRACES_MAX;
-use super::packer::Done;
+use super::outbox::Verdict;
+use super::packer::{Done, Packer};
 
 /// Answers of a forward stream.
 pub type ForwardStream = Pin<Box<dyn Stream<Item = Result<ForwardReply, Status>> + Send>>;
 
-impl Router {
-    /// Feeds forwarded batches to the packer and streams what becomes of them. That is work for clients,
-    /// done on their threads.
-    pub fn serve_forward(&self, mut batches: Streaming<ForwardRequest>) -> ForwardStream {
-        let (packer, context) = (self.packer(), self.inner.context.clone());
-        let tracer = self.inner.telemetry.tracer.clone();
-        let (answers, replies) = mpsc::unbounded_channel();
-        self.inner.home().spawn(async move {
-            let here = (&context.cluster[..], context.shard, context.node);
-            // The end of the stream or its breaking: the sender sees to what is unanswered.
-            while let Ok(Some(request)) = batches.message().await {
-                let Some((sequence, commands)) = check(&request, here) else { return };
-                let done = Done::Remote { sequence, answers: answers.clone() };
-                let ids = request.traces.as_chunks().0.iter().take(TRACES_MAX);
-                let traces = ids.filter_map(|ids| Some(tracer.as_ref()?.remote(ids))).collect();
-                packer.push(request.batch, commands, crate::clock::now(), traces, done);
+/// Feeds forwarded batches to the packers of their shards, which `find` knows, and streams what becomes of them. That is
+/// work for clients, done on their threads. `any` is a router of this node.
+pub fn serve_forward(
+    any: &Router,
+    find: impl Fn(ShardId) -> Option<Packer> + Send + 'static,
+    mut batches: Streaming<ForwardRequest>,
+) -> ForwardStream {
+    let (context, tracer) = (any.inner.context.clone(), any.inner.telemetry.tracer.clone());
+    let (answers, replies) = mpsc::unbounded_channel();
+    any.inner.home().spawn(async move {
+        // The end of the stream or its breaking: the sender sees to what is unanswered.
+        while let Ok(Some(request)) = batches.message().await {
+            let shard = ShardId(request.route.as_ref().map_or(0, |route| route.shard));
+            let here = (&context.cluster[..], shard, context.node);
+            let Some((sequence, commands)) = check(&request, here) else { return };
+            let done = Done::Remote { sequence, answers: answers.clone() };
+            let ids = request.traces.as_chunks().0.iter().take(TRACES_MAX);
+            let traces = ids.filter_map(|ids| Some(tracer.as_ref()?.remote(ids))).collect();
+            match find(shard) {
+                Some(packer) => {
+                    packer.push(request.batch, commands, crate::clock::now(), traces, done)
+                }
+                None => done.tell(Verdict::NotLeader),
             }
-        });
-        Box::pin(UnboundedReceiverStream::new(replies).map(Ok))
-    }
+        }
+    });
+    Box::pin(UnboundedReceiverStream::new(replies).map(Ok))
 }
 
 /// The number of a batch that is meant for this node, and how many commands it has; none when it is not. All of
