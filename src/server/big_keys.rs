@@ -4,6 +4,7 @@
 //! * After its first second a walk takes a two-hundredth of one thread's time. It pushes nothing out of the caches.
 //! * It writes nothing, and nobody waits for it.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use storage::{SLOTS, Store, View, Walk, slot_of};
 use tokio::time::sleep;
 
 use super::look::{LOG_TIME, Looks};
-use super::{Server, now};
+use super::{Replica, Server, now};
 use crate::config::Consistency;
 use crate::telemetry::big_keys::BigKeys;
 
@@ -35,8 +36,11 @@ async fn measure_regularly(server: &Server) {
     let list = &server.telemetry.big_keys;
     loop {
         sleep(PERIOD).await;
-        let replica = server.replica.load_full();
         for (_, big) in list.ranking() {
+            let Some(replica) = server.shards.load().route_of(slot_of(&big.key)).serving() else {
+                list.measured(big.db, &big.key, None);
+                continue;
+            };
             let header = |view: &mut View<'_>| view.header(&big.key);
             let told =
                 Looks::new(&replica).until_told(big.db, Consistency::Stale, Vec::new, header);
@@ -48,16 +52,22 @@ async fn measure_regularly(server: &Server) {
 }
 
 async fn walk_regularly(server: &Arc<Server>) {
-    let (mut walked, mut due) = (Weak::new(), now());
+    // For each shard: the store that was walked, and when that is due again.
+    let mut walks = BTreeMap::<_, (Weak<Store>, _)>::new();
     loop {
         sleep(PERIOD).await;
-        // A snapshot from the leader is another store.
-        let store = Arc::downgrade(&server.replica.load().current.load_full());
-        if now() >= due || !store.ptr_eq(&walked) {
-            if let Err(error) = walk(server, &store).await {
-                tracing::warn!(%error, "the search for big keys cannot read the data; check the disk");
+        let store_of =
+            |it: Arc<Replica>| (it.consensus.shard(), Arc::downgrade(&it.current.load_full()));
+        let stores: Vec<_> = server.shards.load().replicas().into_iter().map(store_of).collect();
+        for (shard, store) in stores {
+            // A snapshot from the leader is another store.
+            if walks.get(&shard).is_none_or(|(walked, due)| now() >= *due || !store.ptr_eq(walked))
+            {
+                if let Err(error) = walk(server, &store).await {
+                    tracing::warn!(%error, "the search for big keys cannot read the data; check the disk");
+                }
+                walks.insert(shard, (store, now() + REST));
             }
-            (walked, due) = (store, now() + REST);
         }
     }
 }

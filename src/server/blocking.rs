@@ -9,16 +9,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use proto::log::v1::{Item, Request};
+use proto::log::v1::{Item, Request, Watch};
 use resp::{Reply, ReplyError};
-use storage::View;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::admin::{Unblock, Waiting, unblocked};
 use super::connection::Connection;
-use super::look::Looks;
+use super::reads_over_shards::item_of;
+use super::shards::Way;
 use super::waiters::{Place, TURN_MAX};
-use super::{Client, Replica, Server, no_room, reads};
+use super::{Client, Server, Shards, no_room, reads};
 use crate::commands::{self, Wait, Want};
 use crate::session::{Query, bytes_of};
 
@@ -49,6 +49,7 @@ impl Connection {
             return Ok(());
         }
         let (server, command) = (self.server.clone(), query.command);
+        server.shards.load_full().listen().await;
         let time = Some(Duration::from_millis(wait.timeout_ms)).filter(|time| !time.is_zero());
         let deadline = time.and_then(|time| Instant::now().checked_add(time));
         let place = server.observers.waiters.enter(query.db, &wait);
@@ -78,21 +79,26 @@ impl Connection {
         mut sleeper: Sleeper<'s>,
         query: Query,
     ) -> io::Result<Reply> {
-        let leave = Item { db: query.db, waiter: sleeper.place.id, ..Item::default() };
+        let (db, waiter) = (query.db, sleeper.place.id);
+        // The key takes it to the shard.
+        let key = commands::keys_of(&query.request).next().cloned().unwrap_or_default();
+        let leave =
+            Item { db, waiter, watches: vec![Watch { db, key, version: 0 }], ..Item::default() };
         let (user, author) = (self.session.user().revision, self.client.tracking.author());
         let attempt = [Item {
             requests: vec![Request { args: query.request }],
             user,
             author,
             wants_index: self.session.wants_index(),
-            ..leave.clone()
+            db,
+            waiter,
+            ..Item::default()
         }];
         // What is there already is for those who came before.
         let _ = timeout(TURN_MAX, server.observers.waiters.served(&keys_of(&attempt))).await;
         let ended = loop {
-            let answer = server.replica.load().write(&attempt);
-            sleeper.place.has_asked();
-            let mut replies = answer.await;
+            let has_asked = async { sleeper.place.has_asked() };
+            let (mut replies, ()) = futures::join!(server.write(&attempt), has_asked);
             server.recheck_writes(&self.client, &attempt, &mut replies).await;
             let reply = self.client.position.note(replies.swap_remove(0));
             if reply.is_error() {
@@ -104,14 +110,14 @@ impl Connection {
                 break ended;
             }
         };
-        tokio::spawn(say_that_it_left(server.replica.load_full(), leave));
+        tokio::spawn(say_that_it_left(server.shards.load_full(), leave));
         ended
     }
 
     /// Returns the answer, unless it was read and given.
     async fn read_when_there<'s>(
         &mut self,
-        server: &'s Server,
+        server: &'s Arc<Server>,
         mut sleeper: Sleeper<'s>,
         mut query: Query,
         wait: &Wait,
@@ -163,13 +169,16 @@ impl Connection {
 
     /// Returns when the waiters are served whom these writes have woken: whoever has pushed does not find the
     /// element there any more, as in Redis.
-    pub(super) async fn yield_to_waiters(&mut self, replica: &Replica, items: &[Item]) {
+    pub(super) async fn yield_to_waiters(&mut self, shards: &Shards, items: &[Item]) {
         let waiters = &self.server.observers.waiters;
         let keys = keys_of(items);
         if waiters.want_any(&keys) {
             // A leader elsewhere answers before this node has applied anything.
-            if !replica.consensus.watch().borrow().is_leader() {
-                let _ = timeout(TURN_MAX, reads::barrier(replica)).await;
+            let wanted = keys.iter().find(|key| waiters.want_any(std::slice::from_ref(key)));
+            let replica =
+                wanted.and_then(|(_, key)| shards.route_of(storage::slot_of(key)).serving());
+            if let Some(replica) = replica.filter(|replica| !replica.leads()) {
+                let _ = timeout(TURN_MAX, reads::barrier(&replica)).await;
             }
             let _ = timeout(TURN_MAX, waiters.served(&keys)).await;
         }
@@ -188,9 +197,9 @@ pub(super) fn keys_of(items: &[Item]) -> Vec<(u32, &Bytes)> {
 }
 
 /// Otherwise the other nodes would keep its place, and wait for it when its turn comes.
-async fn say_that_it_left(replica: Arc<Replica>, leave: Item) {
+async fn say_that_it_left(shards: Arc<Shards>, leave: Item) {
     for _ in 0..LEAVES_MAX {
-        if !replica.write(std::slice::from_ref(&leave)).await[0].is_error() {
+        if !shards.write(std::slice::from_ref(&leave), None).await[0].is_error() {
             return;
         }
         tokio::time::sleep(TURN_MAX).await;
@@ -199,39 +208,55 @@ async fn say_that_it_left(replica: Arc<Replica>, leave: Item) {
 
 /// What XREAD answers now; `None` if that is too long for a look.
 async fn entries(
-    server: &Server,
+    server: &Arc<Server>,
     client: &Client,
     query: &mut Query,
     wait: &Wait,
     is_first: bool,
 ) -> Result<Option<Reply>, ReplyError> {
-    let replica = &server.replica.load_full();
-    if !has_entries(replica, query, wait, is_first).await? {
+    let shards = server.shards.load_full();
+    // Streams of several shards are refused at once, not when an entry comes.
+    let may_be_cross = is_first && wait.keys.len() > 1 && shards.is_split();
+    if !has_entries(server, query, wait, is_first).await? && !may_be_cross {
         return Ok(Some(Reply::NullArray));
     }
     server.observers.tracking.remember(client, || wait.keys.iter().collect()).await;
-    let answer = |view: &mut View<'_>| reads::answer_one(view, query, 0);
-    Looks::new(replica).until_told(query.db, query.consistency, Vec::new, answer).await
+    let item = item_of(query);
+    match reads::look_for_item(server, &shards.system, &item, query.consistency, query.touches)
+        .await?
+    {
+        Some(reply) if shards.is_sent_on(&reply) => {
+            Ok(shards.dispatch(Way::Read(server, query.consistency), &[item]).await.pop())
+        }
+        found => Ok(found),
+    }
 }
 
 /// Whether XREAD would find something. `$` becomes the id that it stands for now. Only the first time it is an
 /// error that a key holds no stream.
 async fn has_entries(
-    replica: &Replica,
+    server: &Arc<Server>,
     query: &mut Query,
     wait: &Wait,
     is_first: bool,
 ) -> Result<bool, ReplyError> {
-    reads::barrier(replica).await?;
-    let (first_id, mut has_any) = (query.request.len() - wait.keys.len(), false);
-    for (key, id) in wait.keys.iter().zip(&mut query.request[first_id..]) {
-        let found = reads::of_key(replica, query.db, |view| commands::position(view, key, id));
-        match found.await?.map_err(reads::refusal) {
-            Ok((after, has_more)) => (*id, has_any) = (after, has_any || has_more),
-            Err(error) if is_first => return Err(error),
-            Err(_) => {}
+    let (db, first_id, mut has_any) = (query.db, query.request.len() - wait.keys.len(), false);
+    let ids = &mut query.request[first_id..];
+    let requests = wait
+        .keys
+        .iter()
+        .zip(&*ids)
+        .map(|(key, id)| vec!["TALUS.POSITION".into(), key.clone(), id.clone()]);
+    for (found, id) in reads::own(server, db, requests.collect()).await.into_iter().zip(ids) {
+        match found {
+            Reply::Array(ref found)
+                if let [Reply::Bulk(after), Reply::Integer(has_more)] = &found[..] =>
+            {
+                (*id, has_any) = (after.clone(), has_any || *has_more > 0);
+            }
+            Reply::Error(error) if is_first || error.code() != "WRONGTYPE" => return Err(error),
+            _ => {}
         }
-        tokio::task::coop::consume_budget().await;
     }
     Ok(has_any)
 }

@@ -475,13 +475,13 @@ impl Connection {
 
     /// Hands writes over to the log, and waits for their replies, which the client's position is yet to note.
     pub(super) async fn write(&mut self, items: &[Item]) -> Vec<Reply> {
-        let replica = self.server.replica.load_full();
+        let shards = self.server.shards.load_full();
         self.sample_items(items);
         let mut span = self.server.telemetry.tracer.as_ref().and_then(|it| trace_writes(it, items));
-        let mut replies = replica.write_within(items, span.as_ref().map(|it| &it.own)).await;
+        let mut replies = shards.write(items, span.as_ref().map(|it| &it.own)).await;
         self.server.recheck_writes(&self.client, items, &mut replies).await;
         if self.server.observers.waiters.has_any() {
-            Box::pin(self.yield_to_waiters(&replica, items)).await;
+            Box::pin(self.yield_to_waiters(&shards, items)).await;
         }
         if let Some(span) = &mut span {
             note_errors(span, &replies);
@@ -499,8 +499,7 @@ impl Connection {
     }
 
     async fn watch(&mut self, keys: Vec<Bytes>) -> Reply {
-        let replica = self.server.replica.load_full();
-        match reads::versions(&replica, self.session.db(), &keys).await {
+        match reads::versions(&self.server, self.session.db(), &keys).await {
             Ok(versions) => {
                 keys.into_iter().zip(versions).for_each(|(k, v)| self.session.watch(k, v));
                 Reply::OK

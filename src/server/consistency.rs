@@ -1,7 +1,7 @@
 //! What a read waits for at each level, and the tokens by which a session goes from one connection to another.
 //!
-//! A connection reads from one replica, whose state only moves on: so its reads are monotonic at every level. Where
-//! a level cannot be met without asking, the read takes the barrier, which meets all of them.
+//! A connection reads from one replica, whose state only moves on: so its reads are monotonic at every level (with
+//! shards: while no replica comes to its node). Where a level cannot be met without asking, the read takes the barrier, which meets all of them.
 
 use std::time::Duration;
 
@@ -25,12 +25,25 @@ pub async fn catch_up(
     client: &Client,
     consistency: Consistency,
 ) -> Result<(), ReplyError> {
+    match consistency {
+        Consistency::Session => reach_position(replica, client).await,
+        _ => catch_up_anonymously(replica, consistency).await,
+    }
+}
+
+/// The same without regard to a client's position, which is an index of one log: a session takes the barrier.
+///
+/// # Errors
+/// The same.
+pub async fn catch_up_anonymously(
+    replica: &Replica,
+    consistency: Consistency,
+) -> Result<(), ReplyError> {
     let is_within = |ms: u32| replica.consensus.is_fresher_than(Duration::from_millis(ms.into()));
     match consistency {
         Consistency::Lease if let Some(index) = leased_index(replica) => {
             reach(replica, index).await
         }
-        Consistency::Session => reach_position(replica, client).await,
         Consistency::Bounded(ms) if is_within(ms) || Mutant::BoundIgnored.is_on() => {
             replica.serves()
         }
@@ -70,12 +83,17 @@ pub async fn carry_out(
 ) -> Result<Reply, ReplyError> {
     let (replica, position) = (server.replica.load_full(), &client.position);
     match verb {
+        PositionVerb::Token if server.is_split() => {
+            barrier(&replica).await.map(|()| token(&replica))
+        }
         PositionVerb::Token => reach_position(&replica, client).await.map(|()| token(&replica)),
         PositionVerb::WaitToken(_) if Mutant::TokenIgnored.is_on() => Ok(Reply::OK),
         PositionVerb::WaitToken(token) => {
             // First: should the wait fail, so do the reads that were sent behind it.
-            position.include(index_in(&replica, &token)?);
-            reach(&replica, position.highest()).await.map(|()| Reply::OK)
+            let index = index_in(&replica, &token)?;
+            position.include(index);
+            reach(&replica, if server.is_split() { index } else { position.highest() }).await?;
+            catch_up_in_shards(server).await.map(|()| Reply::OK)
         }
         PositionVerb::ShowIndexes(is_shown) => {
             position.set_shown(is_shown, false);
@@ -94,11 +112,18 @@ pub async fn carry_out(
         PositionVerb::OpenSession(session) => {
             server.pause.wait(true).await;
             let items = [Item { session, user: client.login.user().revision, ..Item::default() }];
-            let mut replies = replica.write(&items).await;
+            let mut replies = server.write(&items).await;
             server.recheck_writes(client, &items, &mut replies).await;
             Ok(replies.swap_remove(0))
         }
     }
+}
+
+/// A token says nothing of the shards with data, so it is met by their barriers.
+async fn catch_up_in_shards(server: &Server) -> Result<(), ReplyError> {
+    let replicas: Vec<_> =
+        server.shards.load().routes().iter().filter_map(|route| route.serving()).collect();
+    futures::future::try_join_all(replicas.iter().map(|replica| barrier(replica))).await.map(drop)
 }
 
 /// Stands for all that can have been read here: the cluster's id and an index of its log.

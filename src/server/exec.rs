@@ -17,11 +17,12 @@ use tokio::sync::oneshot;
 use tokio::task::coop;
 
 use super::connection::Connection;
-use super::events::publish_misses;
+use super::consistency::catch_up;
 use super::limits::ELEMENTS_MAX;
 use super::long::Turn;
 use super::long_reads::{self, Outlet};
 use super::reads::{self, refusal};
+use super::shards::Way;
 use super::subscriber::subscribe_in_exec;
 use super::tracking::cached_keys;
 use super::{Client, Replica, Server, admin, no_room, now};
@@ -53,24 +54,10 @@ impl Connection {
         let data = match &exec.item {
             None => Reply::EMPTY_ARRAY,
             Some(item) if exec.writes => self.write_transaction(item).await,
-            Some(item) => {
-                self.sample_items(std::slice::from_ref(item));
-                let replica = self.server.replica.load_full();
-                let Self { server, client, .. } = self;
-                let recheck =
-                    |reply| server.recheck_item(client, item, exec.consistency).map(|_| reply);
-                match reads::transaction(server, &replica, client, item, exec.consistency)
-                    .await
-                    .and_then(recheck)
-                {
-                    Ok(Some((reply, misses))) => {
-                        publish_misses(&self.server, misses);
-                        reply
-                    }
-                    Ok(None) => return self.read_at_length(&replica, exec, item).await,
-                    Err(error) => Reply::Error(error),
-                }
-            }
+            Some(item) => match self.read_transaction(exec, item).await? {
+                Some(reply) => reply,
+                None => return Ok(()),
+            },
         };
         let Reply::Array(data) = data else {
             // A watched key changed, or it was refused: nothing was done.
@@ -91,6 +78,42 @@ impl Connection {
         let has_written = exec.writes && exec.item.is_some();
         self.reply_at_length(if has_written { self.client.position.show(reply) } else { reply })
             .await
+    }
+
+    /// The replies of a transaction that changes nothing, unless they were given while they were made.
+    async fn read_transaction(
+        &mut self,
+        exec: &Arc<Exec>,
+        item: &Item,
+    ) -> io::Result<Option<Reply>> {
+        self.sample_items(std::slice::from_ref(item));
+        let (server, client, level) =
+            (Arc::clone(&self.server), Arc::clone(&self.client), exec.consistency);
+        let shards = server.shards.load_full();
+        let allowed = |reply| server.recheck_item(&client, item, level).map(|_| reply);
+        if !shards.is_split() {
+            let looked = async {
+                catch_up(&shards.system, &client, level).await?;
+                allowed(
+                    reads::look_for_item(&server, &shards.system, item, level, client.touches())
+                        .await?,
+                )
+            };
+            let reply = match looked.await {
+                Ok(None) => self.read_at_length(&shards.system, exec, item).await?,
+                looked => looked.transpose().map(Reply::from),
+            };
+            if !reply.as_ref().is_some_and(|reply| shards.is_sent_on(reply)) {
+                return Ok(reply);
+            }
+        }
+        let reply =
+            shards.dispatch(Way::Read(&server, level), std::slice::from_ref(item)).await.pop();
+        Ok(if reply.as_ref().is_some_and(Reply::is_error) {
+            reply
+        } else {
+            allowed(reply).transpose().map(Reply::from)
+        })
     }
 
     async fn write_transaction(&mut self, item: &Item) -> Reply {
@@ -149,13 +172,13 @@ impl Connection {
     }
 
     /// Answers a transaction that only reads, but takes long: its replies are written while they are made,
-    /// for all of them together may be longer than memory.
+    /// for all of them together may be longer than memory. Returns the refusal, if it is one.
     async fn read_at_length(
         &mut self,
         replica: &Replica,
         exec: &Arc<Exec>,
         item: &Item,
-    ) -> io::Result<()> {
+    ) -> io::Result<Option<Reply>> {
         let begun = self.wire.begin();
         let (tell_unchanged, unchanged) = oneshot::channel();
         let (send_locals, locals) = oneshot::channel();
@@ -180,11 +203,10 @@ impl Connection {
         };
         let relayed = long_reads::relay(server, replica, exec.consistency, "exec", wire, answer);
         let (answered, ()) = tokio::try_join!(relayed, own_part)?;
-        self.account_exec(exec, self.wire.took(begun));
-        if let Err(error) = answered {
-            self.reply(&Reply::Error(error));
+        if answered.is_ok() {
+            self.account_exec(exec, self.wire.took(begun));
         }
-        Ok(())
+        Ok(answered.err().map(Reply::Error))
     }
 }
 
@@ -265,6 +287,7 @@ impl Reading {
         tell_unchanged: oneshot::Sender<()>,
         locals: oneshot::Receiver<Locals>,
     ) -> Result<(), ReplyError> {
+        keyspace::placement::check(view, &self.item)?;
         let holds = keyspace::watches_hold(view, &self.item.watches);
         if !holds.unwrap_or_else(|fault| crate::fault::fatal(&fault)) {
             return outlet.write(self.protocol, |out| {

@@ -42,6 +42,7 @@ pub struct Export {
 pub async fn export(server: &Arc<Server>, format: Format) -> Result<Export, ReplyError> {
     let (server, replica) = (Arc::clone(server), server.replica.load_full());
     barrier(&replica).await?;
+    server.check_unsplit("an export")?;
     let ((begin, begun), (pieces, made)) = (oneshot::channel(), mpsc::channel(PIECES_WAITING_MAX));
     let give = move |view: &mut View<'_>, turn: &mut Turn| {
         // If nobody listens, nobody takes the first piece either.
@@ -63,6 +64,9 @@ pub async fn export(server: &Arc<Server>, format: Format) -> Result<Export, Repl
 
 /// Writes the state of a snapshot.
 pub(super) fn write(view: &View<'_>, format: Format, sink: Sink<'_>) -> Result<(), ReplyError> {
+    if view.is_split() {
+        return Err(crate::commands::needs_one_shard("an export"));
+    }
     format.write(view, applied_index(view.applied()), sink).map_err(refusal)
 }
 

@@ -67,6 +67,7 @@ async fn next_page(
     client: Option<&Client>,
     watch: Watch,
 ) -> Result<Page, FeedError> {
+    server.check_unsplit("the change feed")?;
     let (replica, watch, begun) = (server.replica.load_full(), Arc::new(watch), now());
     let mut page = Page { cluster: replica.consensus.cluster().to_string(), ..Page::default() };
     let mut applied = replica.consensus.watch_applied();

@@ -108,7 +108,7 @@ pub async fn on_snapshot<T: Send + 'static>(
     server.telemetry.counters.long_reads.increment();
     let store = replica.current.load_full();
     // What time keys have left is counted from here. If time is pushed, no key is due by it when they are read.
-    let clock = replica.router.now_ms();
+    let clock = replica.packer.now_ms();
     // Now rather than when a key turns out to be due, for then all would be read again.
     let next = store.next_deadline().unwrap_or_else(|fault| crate::fault::fatal(&fault));
     if consistency.pushes_time() && next.is_some_and(|deadline| deadline <= clock) {

@@ -58,7 +58,7 @@ pub struct Looks<'a> {
 impl<'a> Looks<'a> {
     /// Before the first one.
     pub fn new(replica: &'a Replica) -> Self {
-        Self { replica, clock: replica.router.now_ms(), fetches: 0 }
+        Self { replica, clock: replica.packer.now_ms(), fetches: 0 }
     }
 
     /// The next answer is in hand.

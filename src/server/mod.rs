@@ -38,10 +38,12 @@ mod pubsub;
 mod pushes;
 mod readings;
 mod reads;
+mod reads_over_shards;
 mod redis_replicas;
 mod replica;
 mod restrictions;
 mod script_reads;
+pub mod shards;
 mod shortage;
 mod socket;
 mod subscriber;
@@ -57,12 +59,13 @@ use std::time::Instant;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use resp::ReplyError;
+use proto::log::v1::Item;
+use resp::{Reply, ReplyError};
 
 use crate::clients::{Client, Clients};
 use crate::clock::now;
 use crate::commands::acl::{Context, Credentials, DEFAULT_USER, Denial, User, Users};
-use crate::commands::{Command, scripting};
+use crate::commands::{Command, needs_one_shard, scripting};
 use crate::config::value::Routing;
 use crate::config::{Consistency, Live};
 use crate::session::{Door, Gatekeeper};
@@ -92,6 +95,7 @@ pub use pushes::Pushes;
 pub use readings::metric_catalog;
 pub use replica::Replica;
 pub use restrictions::{update as update_restrictions, watch_restrictions};
+pub use shards::Shards;
 pub use sweep::sweep_regularly;
 pub use tracking::invalidate_while_cut_off;
 pub use waiters::watch_waiters;
@@ -108,8 +112,10 @@ pub struct Server {
     pub budget: Arc<Budget>,
     /// Counters and histograms.
     pub telemetry: Arc<Metrics>,
-    /// The replica; another one after REPLICAOF.
+    /// The replica of the system shard; another one after REPLICAOF.
     pub replica: ArcSwap<Replica>,
+    /// That shard and all others.
+    pub shards: ArcSwap<Shards>,
     /// When the process started.
     pub started: Instant,
     /// This run of the process: 40 hexadecimal digits, as INFO's `run_id`.
@@ -151,12 +157,12 @@ pub struct Server {
 }
 
 impl Server {
-    /// A server over a replica, without connections.
+    /// A server over shards, without connections.
     pub fn new(
         config: Live,
         tls: Arc<Tls>,
         telemetry: Arc<Metrics>,
-        replica: Replica,
+        shards: Arc<Shards>,
         observers: Arc<Observers>,
         threads: Threads,
         control: Control,
@@ -175,8 +181,9 @@ impl Server {
             tls,
             clients: Clients::default(),
             telemetry,
-            pause: Arc::clone(&replica.pause),
-            replica: ArcSwap::from_pointee(replica),
+            pause: Arc::clone(&shards.system.pause),
+            replica: ArcSwap::new(Arc::clone(&shards.system)),
+            shards: ArcSwap::new(shards),
             started: now(),
             run_id: run_id.iter().map(|byte| format!("{byte:02x}")).collect(),
             threads,
@@ -201,8 +208,45 @@ impl Server {
 
     /// Brings up to date what the store counts in the background.
     pub fn update_counters(&self) {
-        let freed = self.replica.load().current.load().take_values_freed();
-        self.telemetry.counters.values_freed_lazily.add(freed);
+        let replicas = self.shards.load().replicas();
+        let freed = replicas.iter().map(|replica| replica.current.load().take_values_freed());
+        self.telemetry.counters.values_freed_lazily.add(freed.sum());
+    }
+
+    /// Has the logs carry out writes, each in the shard that it concerns.
+    pub async fn write(&self, items: &[Item]) -> Vec<Reply> {
+        self.shards.load_full().write(items, None).await
+    }
+
+    /// The same for a request of the server itself.
+    pub async fn carry_out(&self, args: Vec<Bytes>) -> Reply {
+        self.shards.load_full().carry_out(args).await
+    }
+
+    /// The replica here that has these keys, behind a barrier.
+    async fn latest_with(&self, keys: &[Bytes]) -> Result<Arc<Replica>, ReplyError> {
+        let slots = || keys.iter().map(|key| storage::slot_of(key));
+        let replica = self.shards.load_full().latest_here(slots().next().unwrap_or(0)).await?;
+        let own = replica.current.load().slots();
+        if slots().all(|slot| own.contains(&slot)) {
+            Ok(replica)
+        } else {
+            Err(ReplyError::CrossSlot)
+        }
+    }
+
+    /// Whether the cluster has shards with data.
+    pub fn is_split(&self) -> bool {
+        let shards = self.shards.load();
+        shards.is_split() || shards.system.current.load().is_split()
+    }
+
+    /// Whether it has not.
+    ///
+    /// # Errors
+    /// That `what` is not possible any more.
+    pub fn check_unsplit(&self, what: &str) -> Result<(), ReplyError> {
+        if self.is_split() { Err(needs_one_shard(what)) } else { Ok(()) }
     }
 
     /// This node serves nobody from now on. Subscribers would wait in vain, so they are to look for another one.
@@ -263,14 +307,15 @@ impl Gatekeeper for Server {
         }
     }
 
-    fn leader_elsewhere(&self) -> Option<String> {
-        let replica = self.replica.load();
+    fn leader_elsewhere(&self, slot: u16) -> Option<String> {
+        let shards = self.shards.load();
         // A node that serves nobody does not hear who leads.
-        replica.serves().ok()?;
-        let status = replica.consensus.watch();
-        let status = status.borrow();
-        let leader = status.leader_node().filter(|_| status.leader != Some(status.node))?;
-        Some(leader.resp.replace(['[', ']'], ""))
+        shards.system.serves().ok()?;
+        let leader = shards.leader_of(slot).filter(|node| *node != shards.system.identity.node)?;
+        shards
+            .system
+            .consensus
+            .glance(|it| Some(it.members.get(&leader)?.resp.replace(['[', ']'], "")))
     }
 
     fn level(&self) -> u32 {

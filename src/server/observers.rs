@@ -51,12 +51,24 @@ impl Observers {
     pub fn set_origin(&self, node: u64, incarnation: u64) {
         *self.own_origin.lock() = (node, incarnation);
     }
+
+    /// A life begins: the next users are those of its cluster, whatever their version.
+    pub fn begin_life(&self) {
+        self.access.forget_version();
+    }
+
+    /// Entries were applied to a shard of which this node has no replica.
+    pub(super) fn applied_elsewhere(&self, touched: Touched, attempts: Vec<Attempt>) {
+        self.tracking.applied(&touched, &self.access);
+        self.waiters.applied(None, &touched, attempts);
+        self.events.note(touched);
+    }
 }
 
 impl Observer for Observers {
     fn applied(&self, store: &Store, touched: Touched, attempts: Vec<Attempt>) {
         self.tracking.applied(&touched, &self.access);
-        self.waiters.applied(store, &touched, attempts);
+        self.waiters.applied(Some(store), &touched, attempts);
         self.telemetry.called_by_scripts(touched.calls.counts());
         let changes = touched.changes().len() + touched.emptied.len();
         self.telemetry.counters.keyspace_changes.add(changes as u64);

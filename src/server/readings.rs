@@ -247,7 +247,7 @@ impl Server {
             server: self,
             status: replica.consensus.status(),
             log: replica.wal.stats(),
-            store: store.stats(),
+            store: self.shards.load().stats(),
             engine: store.engine_stats(),
             disk: Disk::of(config.node.data_dir.as_ref()),
             backups: self.backups.known.lock().clone(),

@@ -16,7 +16,7 @@ use bytes::{Bytes, BytesMut};
 use proto::log::v1::Item;
 use raft::ReadError;
 use resp::{Protocol, Reply, ReplyError, ReplyWriter};
-use storage::{Lookups, Misses, PREFETCHED_MAX, View};
+use storage::{Lookups, PREFETCHED_MAX, View};
 
 use super::accounting::trace_reads;
 use super::consistency::catch_up;
@@ -24,14 +24,16 @@ use super::events::{publish_misses, wants_misses};
 use super::long_reads::{self, Outlet};
 use super::look::{self, LOG_TIME, Looks, Next, push_time};
 use super::monitor::report_calls;
+use super::reads_over_shards::item_of;
 use super::script_reads::{self, Logged};
+use super::shards::Way;
 use super::tracking::cached_keys;
 use super::wire::Wire;
-use super::{Client, Replica, Server};
+use super::{Replica, Server};
 use crate::commands::acl::Caller;
 use crate::commands::{self, Handler};
 use crate::config::Consistency;
-use crate::keyspace;
+use crate::keyspace::{self, placement};
 use crate::session::Query;
 
 /// A look that has taken so many steps of a nanosecond ends with the query in hand.
@@ -50,10 +52,16 @@ pub async fn run(
     protocol: Protocol,
     wire: &mut Wire,
 ) -> io::Result<Duration> {
-    let replica = server.replica.load_full();
-    let begun = wire.begin();
-    let consistency = queries[0].consistency;
+    let (shards, begun) = (server.shards.load_full(), wire.begin());
+    let (replica, consistency) = (Arc::clone(&shards.system), queries[0].consistency);
     let mut span = server.telemetry.tracer.as_ref().and_then(|it| trace_reads(it, queries));
+    if shards.is_split() {
+        let mut reading = Reading { server, replica, protocol, wire };
+        Box::pin(reading.answer_over_shards(&shards, queries)).await?;
+        let took = wire.took(begun);
+        server.telemetry.read.total.record(took);
+        return Ok(took);
+    }
     let barrier = span.as_ref().map(|span| Box::new(span.own.begin("barrier")));
     let confirmed = catch_up(&replica, wire.client(), consistency).await;
     drop(barrier);
@@ -64,10 +72,7 @@ pub async fn run(
     server.telemetry.read.barrier.record(confirmed_after);
     let mut reading = Reading { server, replica, protocol, wire };
     match confirmed {
-        Ok(()) if server.confirm(reading.wire.client(), consistency) => {
-            reading.answer(queries).await?
-        }
-        Ok(()) => Box::pin(reading.answer_if_allowed(queries)).await?,
+        Ok(()) => reading.answer_here(queries).await?,
         Err(error) => reading.refuse(queries, error).await?,
     }
     let took = wire.took(begun);
@@ -77,11 +82,11 @@ pub async fn run(
 }
 
 /// A run of queries that is being answered.
-struct Reading<'a> {
-    server: &'a Arc<Server>,
+pub(super) struct Reading<'a> {
+    pub server: &'a Arc<Server>,
     replica: Arc<Replica>,
     protocol: Protocol,
-    wire: &'a mut Wire,
+    pub wire: &'a mut Wire,
 }
 
 /// What a look has found, and why it ended.
@@ -104,10 +109,28 @@ impl From<ReplyError> for Answer {
 }
 
 impl Reading<'_> {
-    async fn answer(&mut self, queries: &[Query]) -> io::Result<()> {
+    /// Goes on at another replica, which is new enough.
+    pub async fn answer_at(&mut self, replica: Arc<Replica>, queries: &[Query]) -> io::Result<()> {
+        self.replica = replica;
+        self.answer_here(queries).await
+    }
+
+    async fn answer_here(&mut self, queries: &[Query]) -> io::Result<()> {
+        match self.server.confirm(self.wire.client(), queries[0].consistency) {
+            true => self.answer(queries).await,
+            false => Box::pin(self.answer_if_allowed(queries)).await,
+        }
+    }
+
+    /// Takes note of what the client may cache of queries that are about to be answered.
+    pub async fn remember(&mut self, queries: &[Query]) {
         let reads = || queries.iter().filter(|query| query.command.is_read());
         let keys = || cached_keys(reads().map(|query| (query.command, &query.request[..])));
         self.server.observers.tracking.remember(self.wire.client(), keys).await;
+    }
+
+    async fn answer(&mut self, queries: &[Query]) -> io::Result<()> {
+        self.remember(queries).await;
         let replica = Arc::clone(&self.replica);
         let mut looks = Looks::new(&replica);
         let mut rest = queries;
@@ -184,8 +207,28 @@ impl Reading<'_> {
         Ok(())
     }
 
-    /// Puts a reply where it is to be written from, once there is room for it.
+    /// Gives the answer of this replica; or, if the query is for a later shard, that one's.
     async fn give(&mut self, query: &Query, reply: &Answer) -> io::Result<()> {
+        match reply {
+            Answer::Reply(beyond @ Reply::Error(_))
+                if self.server.shards.load().is_sent_on(beyond) =>
+            {
+                Box::pin(async {
+                    let reply = self.ask_elsewhere(query).await;
+                    self.give_reply(query, reply).await
+                })
+                .await
+            }
+            _ => self.hand_out(query, reply).await,
+        }
+    }
+
+    pub async fn give_reply(&mut self, query: &Query, reply: Reply) -> io::Result<()> {
+        self.hand_out(query, &Answer::Reply(reply)).await
+    }
+
+    /// Puts a reply where it is to be written from, once there is room for it.
+    async fn hand_out(&mut self, query: &Query, reply: &Answer) -> io::Result<()> {
         let start = self.wire.output.len();
         self.put(reply);
         let end = self.wire.output.len();
@@ -224,6 +267,7 @@ impl Reading<'_> {
         let control = script.as_ref().map(|script| Arc::clone(&script.control));
         self.server.observers.tracking.remember(self.wire.client(), || declared_keys(query)).await;
         let give = move |view: &mut View<'_>, outlet: &mut Outlet<'_>| {
+            check_place(view, &asked)?;
             view.select(asked.db);
             view.set_caller(asked.caller.clone());
             view.set_author(asked.author);
@@ -253,6 +297,16 @@ impl Reading<'_> {
     }
 }
 
+/// Whether a query is for the shard of a view.
+fn check_place(view: &View<'_>, query: &Query) -> Result<(), ReplyError> {
+    let is_here = |slot| view.slots().contains(&slot);
+    let slots = || query.command.slots_of(&query.request);
+    match !view.is_split() || (slots().next().is_some() && slots().all(is_here)) {
+        true => Ok(()),
+        false => placement::check(view, &item_of(query)),
+    }
+}
+
 /// Those of a script; none of another query.
 fn declared_keys(Query { command, request, .. }: &Query) -> Vec<&Bytes> {
     cached_keys(command.is_script().then_some((*command, &request[..])))
@@ -263,42 +317,86 @@ fn keys_to_fetch<'r>(requests: impl Iterator<Item = &'r [Bytes]>) -> Vec<Bytes> 
     requests.flat_map(commands::keys_of).take(FETCHED_MAX).cloned().collect()
 }
 
-/// A transaction that changes nothing, answered from one state; `None` if that takes longer than a look
-/// may.
+/// The reply to an item that changes nothing, from a replica that is new enough; `None` if that takes longer than a look
+/// may. It is a use of its keys if it `touches` them.
 ///
 /// # Errors
 /// When there is no leader with a quorum.
-pub async fn transaction(
+pub async fn look_for_item(
     server: &Server,
     replica: &Replica,
-    client: &Client,
     item: &Item,
     consistency: Consistency,
-) -> Result<Option<(Reply, Option<Misses>)>, ReplyError> {
-    catch_up(replica, client, consistency).await?;
+    touches: bool,
+) -> Result<Option<Reply>, ReplyError> {
     let keys = || keys_to_fetch(item.requests.iter().map(|request| &request.args[..]));
+    // What the server asks for itself is in no statistics.
+    let is_clients = item.user != keyspace::users::SERVER;
     let answer = |view: &mut View<'_>| {
-        view.count_uses(client.touches());
-        view.keep_misses(wants_misses(server));
-        let answer = keyspace::read_transaction(view, item, rand::random());
-        (answer.unwrap_or_else(|error| reply_of(view, error)), view.take_misses())
+        view.count_uses(touches && is_clients);
+        view.keep_misses(wants_misses(server) && is_clients);
+        let answer = keyspace::read_item(view, item, rand::random());
+        (answer.unwrap_or_else(|error| reply_of(view, error)), view.take_misses(), view.lookups())
     };
-    Looks::new(replica).until_told(item.db, consistency, keys, answer).await
+    let told = Looks::new(replica).until_told(item.db, consistency, keys, answer).await?;
+    Ok(told.map(|(reply, misses, lookups)| {
+        publish_misses(server, misses);
+        count(server, if is_clients { lookups } else { Lookups::default() });
+        reply
+    }))
 }
 
-/// The versions of keys, for WATCH.
+/// The same, however long it takes within the budget of a request.
 ///
 /// # Errors
 /// When there is no leader with a quorum.
-pub async fn versions(replica: &Replica, db: u32, keys: &[Bytes]) -> Result<Vec<u64>, ReplyError> {
-    barrier(replica).await?;
-    let mut versions = Vec::with_capacity(keys.len());
-    // Each by itself: that some others have changed meanwhile is what EXEC will find.
-    for key in keys {
-        let version = of_key(replica, db, |view| view.version(key)).await?;
-        versions.push(version.unwrap_or_else(|fault| crate::fault::fatal(&fault)));
+pub async fn item(
+    server: &Arc<Server>,
+    replica: &Replica,
+    item: &Item,
+    consistency: Consistency,
+) -> Result<Reply, ReplyError> {
+    if let Some(reply) = look_for_item(server, replica, item, consistency, true).await? {
+        return Ok(reply);
     }
-    Ok(versions)
+    let (item, steps) = (item.clone(), server.config.now().limits.request_steps_max);
+    let read = move |view: &mut View<'_>, _: &mut _| {
+        view.steps().grant(steps);
+        Ok(match keyspace::read_item(view, &item, rand::random()) {
+            Err(commands::Error::TooMuch) => ReplyError::Raw(format!(
+                "ERR the request takes more than {steps} steps of work, and its reply would have to be held; ask for \
+                 less, or a node that has the shard"
+            ))
+            .into(),
+            answer => answer.unwrap_or_else(|error| refusal(error).into()),
+        })
+    };
+    long_reads::on_snapshot(server, replica, consistency, "a shard", read).await
+}
+
+/// The latest replies to requests of the server itself, each of one key.
+pub async fn own(server: &Arc<Server>, db: u32, requests: Vec<Vec<Bytes>>) -> Vec<Reply> {
+    let items: Vec<_> =
+        requests.into_iter().map(|args| Item { db, ..keyspace::users::own_item(args) }).collect();
+    server.shards.load_full().dispatch(Way::Read(server, Consistency::Linearizable), &items).await
+}
+
+/// The versions of keys, for WATCH. Each by itself: that some others have changed meanwhile is what EXEC will find.
+///
+/// # Errors
+/// When there is no leader with a quorum.
+pub async fn versions(
+    server: &Arc<Server>,
+    db: u32,
+    keys: &[Bytes],
+) -> Result<Vec<u64>, ReplyError> {
+    let requests = keys.iter().map(|key| vec!["TALUS.VERSION".into(), key.clone()]);
+    let version = |reply| match reply {
+        Reply::Integer(version) => Ok(version.cast_unsigned()),
+        Reply::Error(error) => Err(error),
+        _ => Err(unreadable(&ReadError::Stopped)),
+    };
+    own(server, db, requests.collect()).await.into_iter().map(version).collect()
 }
 
 /// Reads a few rows of one key.
@@ -360,6 +458,7 @@ fn look(server: &Server, looks: &mut Looks<'_>, queries: &[Query], protocol: Pro
             view.set_author(query.author);
             let seed = seed.wrapping_add(replies.len() as u64);
             let reply = match query.command.handler {
+                _ if let Err(error) = check_place(view, query) => error.into(),
                 Handler::Read { gives_faster: true, .. } => encode_one(view, query, protocol),
                 _ => Answer::Reply(answer_one(view, query, seed)),
             };
@@ -399,7 +498,7 @@ fn count(server: &Server, Lookups { hits, misses }: Lookups) {
 }
 
 /// The answer to a query, if the view is not cut short.
-pub fn answer_one(view: &View<'_>, query: &Query, seed: u64) -> Reply {
+fn answer_one(view: &View<'_>, query: &Query, seed: u64) -> Reply {
     view.count_uses(query.touches);
     let answer = query.command.answer(view, &query.request, seed);
     answer.unwrap_or_else(|error| reply_of(view, error))

@@ -78,6 +78,10 @@ impl Connection {
     /// # Errors
     /// When the connection broke, or the replica cannot follow any more.
     pub(super) async fn feed_replica(&mut self, from: &SyncFrom) -> io::Result<()> {
+        if let Err(error) = self.server.check_unsplit("a replica of Redis") {
+            self.reply(&Reply::Error(error));
+            return Ok(());
+        }
         self.client.redis_replica.lock().heard = Some(now());
         let (asked, replica) = (*self.client.redis_replica.lock(), self.server.replica.load_full());
         let position = match self.resync(&replica, from, asked).await? {

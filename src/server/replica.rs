@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use proto::log::v1::{Item, Request};
+use proto::log::v1::Item;
 use raft::log::Wal;
 use raft::{Consensus, NodeId, Peers};
 use resp::{Reply, ReplyError};
@@ -16,10 +16,10 @@ use super::digests::Digests;
 use super::{Barred, Pause};
 use crate::identity::{DataError, Identity, Life, Marks};
 use crate::keyspace::{Current, Keyspace, users};
-use crate::router::{Broadcast, Router};
+use crate::router::{Broadcast, Packer, Router};
 use crate::telemetry::traces::Parent;
 
-/// A replica, and the way to its leader.
+/// A replica, the way to its leader, and what it shares with the others of its node.
 pub struct Replica {
     /// Who this node is in which cluster.
     pub identity: Identity,
@@ -29,6 +29,8 @@ pub struct Replica {
     pub current: Current,
     /// The way of writes to the leader.
     pub router: Router,
+    /// What proposes them while this replica leads.
+    pub packer: Packer,
     /// The way of messages to all other members.
     pub broadcast: Broadcast,
     /// Connections to the other nodes.
@@ -37,17 +39,17 @@ pub struct Replica {
     pub wal: Wal,
     pub(super) digests: Digests,
     pub(super) pause: Arc<Pause>,
-    life: Mutex<Life>,
+    life: Arc<Mutex<Life>>,
     held_up_by: Mutex<Vec<NodeId>>,
-    barred: ArcSwapOption<Barred>,
-    drained: AtomicBool,
+    barred: Arc<ArcSwapOption<Barred>>,
+    drained: Arc<AtomicBool>,
 }
 
 impl Replica {
-    /// A replica of the life it was opened from.
+    /// That of the system shard, in the life it was opened from.
     pub fn new(
         life: Life,
-        consensus: Consensus<Keyspace>,
+        packer: Packer,
         current: Current,
         router: Router,
         broadcast: Broadcast,
@@ -57,19 +59,46 @@ impl Replica {
         let identity = life.identity.clone();
         Self {
             identity,
-            consensus,
+            consensus: packer.consensus().clone(),
             current,
             router,
+            packer,
             broadcast,
             peers,
             wal,
             digests: Digests::default(),
             pause: Arc::default(),
-            life: Mutex::new(life),
+            life: Arc::new(Mutex::new(life)),
             held_up_by: Mutex::default(),
-            barred: ArcSwapOption::empty(),
-            drained: AtomicBool::default(),
+            barred: Arc::default(),
+            drained: Arc::default(),
         }
+    }
+
+    /// That of another shard at the same node.
+    #[must_use]
+    pub fn beside(&self, packer: Packer, current: Current, router: Router) -> Self {
+        Self {
+            identity: self.identity.clone(),
+            consensus: packer.consensus().clone(),
+            current,
+            router,
+            packer,
+            broadcast: self.broadcast.clone(),
+            peers: self.peers.clone(),
+            wal: self.wal.clone(),
+            digests: Digests::default(),
+            pause: Arc::clone(&self.pause),
+            life: Arc::clone(&self.life),
+            held_up_by: Mutex::default(),
+            barred: Arc::clone(&self.barred),
+            drained: Arc::clone(&self.drained),
+        }
+    }
+
+    /// Whether it leads its shard.
+    pub fn leads(&self) -> bool {
+        self.consensus.glance(raft::Status::is_leader)
     }
 
     /// Obeys the CLIENT PAUSE of a node, which outlasts its replicas.
@@ -165,11 +194,9 @@ impl Replica {
         self.consensus.contact().map_err(|lost| lost.to_string())
     }
 
-    /// Has the log carry out a request of the server itself.
+    /// Has the log of this shard carry out a request of the server itself.
     pub async fn carry_out(&self, args: Vec<Bytes>) -> Reply {
-        let item =
-            Item { requests: vec![Request { args }], user: users::SERVER, ..Item::default() };
-        self.write(&[item]).await.swap_remove(0)
+        self.write(&[users::own_item(args)]).await.swap_remove(0)
     }
 
     /// Hands writes over to the log, at once. The future has a reply for each.
@@ -217,7 +244,7 @@ impl Replica {
 
     /// Keys in all databases.
     pub fn key_count(&self) -> u64 {
-        self.current.load().stats().dbs.iter().map(|db| db.keys).sum()
+        self.current.load().stats().keys()
     }
 
     /// See [`Life::backup_dir`].
@@ -225,10 +252,10 @@ impl Replica {
         self.life.lock().backup_dir()
     }
 
-    /// Bytes of its files.
+    /// Bytes of the files of all replicas of its node.
     pub fn disk_bytes(&self) -> u64 {
         let life = self.life.lock().clone();
-        bytes_below(&life.log_dir()) + bytes_below(&life.shard_dir())
+        bytes_below(life.dir()).saturating_sub(bytes_below(&life.backup_dir()))
     }
 }
 

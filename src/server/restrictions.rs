@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use storage::Restrictions;
 
-use super::{Replica, Server};
+use super::{Replica, Server, Shards};
 use crate::config::Config;
 use crate::config::value::EvictionPolicy;
 
@@ -20,24 +20,35 @@ const OVERSHOOT_MAX: u64 = 2;
 
 /// Keeps the verdict up to date for as long as the node runs.
 pub async fn watch_restrictions(server: Arc<Server>) {
-    loop {
-        update(&server);
+    for round in 0.. {
+        update_in(&server, server.shards.load().awake(round));
         tokio::time::sleep(PERIOD).await;
     }
 }
 
 /// Comes to a verdict by the settings as they are now.
 pub fn update(server: &Server) {
+    update_in(server, server.shards.load().replicas().into_iter());
+}
+
+fn update_in(server: &Server, replicas: impl Iterator<Item = Arc<Replica>>) {
     let _turn = server.restricting.lock();
-    let (replica, config) = (server.replica.load(), server.config.now());
-    let lacks_room = replica.consensus.lacks_room();
-    server.lacks_room.store(lacks_room, Ordering::Relaxed);
-    replica.router.packer().restrict(Restrictions {
-        lacks_room,
-        lacks_replicas: lacks_replicas(&replica, &config),
-        is_full: is_full(&replica, &config),
-        ..Restrictions::default()
-    });
+    let (shards, config) = (server.shards.load(), server.config.now());
+    let is_full = is_full(&shards, &config);
+    for replica in replicas {
+        let (lacks_room, lacks_replicas) =
+            (replica.consensus.lacks_room(), lacks_replicas(&replica, &config));
+        replica.packer.restrict(Restrictions {
+            lacks_room,
+            lacks_replicas,
+            is_full,
+            ..Restrictions::default()
+        });
+        if Arc::ptr_eq(&replica, &shards.system) {
+            // With shards only their logs can tell.
+            server.lacks_room.store(lacks_room && !shards.is_split(), Ordering::Relaxed);
+        }
+    }
 }
 
 fn lacks_replicas(replica: &Replica, config: &Config) -> bool {
@@ -47,12 +58,17 @@ fn lacks_replicas(replica: &Replica, config: &Config) -> bool {
     }
     let status = replica.consensus.status();
     let others = status.silent_ms.iter().filter(|(node, _)| **node != status.node);
-    others.filter(|(_, silent_ms)| **silent_ms <= silence_max * 1000).count() < needed as usize
+    // A shard that has rested has asked nobody.
+    let rests = replica.consensus.shard() != raft::ShardId::SYSTEM;
+    let is_there = |(id, silent_ms): &(&u64, &u64)| {
+        **silent_ms <= silence_max * 1000 || (rests && replica.consensus.is_present(**id))
+    };
+    others.filter(is_there).count() < needed as usize
 }
 
-fn is_full(replica: &Replica, config: &Config) -> bool {
+fn is_full(shards: &Shards, config: &Config) -> bool {
     let evicts = config.storage.eviction_policy != EvictionPolicy::Never;
     let max =
         config.storage.data_bytes_max.0.saturating_mul(if evicts { OVERSHOOT_MAX } else { 1 });
-    max > 0 && replica.current.load().stats().data_bytes() > max
+    max > 0 && shards.stats().data_bytes() > max
 }

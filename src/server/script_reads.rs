@@ -38,22 +38,21 @@ pub async fn log(
             replica.carry_out(request).await;
             Ok(Logged::Source)
         }
-        Some(LogNeed::Call) => call(server, replica, client, query).await.map(Logged::Call),
+        Some(LogNeed::Call) => call(server, client, query).await.map(Logged::Call),
     }
 }
 
-async fn call(
-    server: &Server,
-    replica: &Replica,
-    client: &Client,
-    query: &Query,
-) -> Result<Reply, ReplyError> {
+/// Has the log run a script.
+///
+/// # Errors
+/// When the user has lost a permission.
+pub async fn call(server: &Server, client: &Client, query: &Query) -> Result<Reply, ReplyError> {
     server.pause.hold(true).await;
-    let user = server.recheck_read(client, &query.request, query.consistency)?;
+    let user = server.recheck_read(client, &query.request, Consistency::Stale)?;
     let (user, author) = (user.revision, query.author);
     let requests = vec![Request { args: query.request.clone() }];
     let items = [Item { db: query.db, requests, user, author, ..Item::default() }];
-    let mut replies = replica.write(&items).await;
+    let mut replies = server.write(&items).await;
     server.recheck_writes(client, &items, &mut replies).await;
     Ok(client.position.note(replies.swap_remove(0)))
 }

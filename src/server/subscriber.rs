@@ -67,6 +67,9 @@ async fn change(
     confirm: impl FnMut(Reply) + Send,
 ) -> Result<(), ReplyError> {
     server.replica.load_full().serves()?;
+    if !asked.ends {
+        server.shards.load_full().listen().await;
+    }
     server.pubsub.change(client, asked, confirm).await;
     // The permission may have gone while there was no subscription yet that could be ended.
     server.enforce(client);

@@ -3,21 +3,33 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use super::shards::Jobs;
 use super::{Replica, Server, now};
 use crate::telemetry::spikes::Event;
 
 /// Sweeps for as long as the node runs.
 pub async fn sweep_regularly(server: Arc<Server>) {
-    loop {
+    // A shard without a quorum keeps no other waiting.
+    let mut sweeping = Jobs::default();
+    for round in 0.. {
         tokio::time::sleep(server.config.config().storage.sweep_interval_ms.duration()).await;
-        sweep_if_due(&server).await;
+        for replica in server.shards.load().awake(round).filter(|replica| replica.leads()) {
+            let server = Arc::clone(&server);
+            sweeping.start(replica.consensus.shard(), async move {
+                sweep_shard(&server, &replica).await
+            });
+        }
     }
 }
 
 /// One round.
 pub(super) async fn sweep_if_due(server: &Server) {
-    let replica = server.replica.load_full();
-    if server.sweeps.load(Ordering::Relaxed) && !server.pause.holds(true) && has_due(&replica) {
+    let replicas = server.shards.load().replicas();
+    futures::future::join_all(replicas.iter().map(|replica| sweep_shard(server, replica))).await;
+}
+
+async fn sweep_shard(server: &Server, replica: &Replica) {
+    if server.sweeps.load(Ordering::Relaxed) && !server.pause.holds(true) && has_due(replica) {
         let begun = now();
         // Whatever became of it, the next round looks again.
         replica.sweep(server.config.config().storage.sweep_keys_max).await;
@@ -26,10 +38,10 @@ pub(super) async fn sweep_if_due(server: &Server) {
 }
 
 fn has_due(replica: &Replica) -> bool {
-    if !replica.consensus.status().is_leader() {
+    if !replica.leads() {
         return false;
     }
     let next = replica.current.load().next_deadline();
     let next = next.unwrap_or_else(|fault| crate::fault::fatal(&fault));
-    next.is_some_and(|deadline| deadline <= replica.router.now_ms())
+    next.is_some_and(|deadline| deadline <= replica.packer.now_ms())
 }

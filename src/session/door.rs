@@ -87,6 +87,6 @@ impl Session {
             needs_leader |= flags.is_key() && !(self.reads_at_replicas && flags.is_read());
         }
         let Some(slot) = shared.filter(|_| needs_leader) else { return Ok(()) };
-        gate.leader_elsewhere().map_or(Ok(()), |addr| Err(ReplyError::Moved { slot, addr }))
+        gate.leader_elsewhere(slot).map_or(Ok(()), |addr| Err(ReplyError::Moved { slot, addr }))
     }
 }

@@ -100,8 +100,8 @@ pub trait Gatekeeper {
     fn role(&self) -> &'static str;
     /// By which door a client has come.
     fn door(&self, client: &Client) -> Door;
-    /// Where clients reach the leader, if that is known to be another node: `host:port`, without brackets.
-    fn leader_elsewhere(&self) -> Option<String>;
+    /// Where clients reach the leader of a slot, if that is known to be another node: `host:port`, without brackets.
+    fn leader_elsewhere(&self, slot: u16) -> Option<String>;
     /// The feature level that the log has reached here.
     fn level(&self) -> u32;
     /// The read level of a connection that has chosen none.

@@ -40,6 +40,8 @@ pub struct Access {
     config: Live,
     telemetry: Arc<Metrics>,
     users: ArcSwap<Users>,
+    /// The highest version that a replica has told in this life. Each shard has a copy, and any may be the newest here.
+    version: parking_lot::Mutex<Option<u64>>,
     /// How often they were replaced: all that a request has to look at.
     generation: AtomicU64,
     replaced: watch::Sender<()>,
@@ -59,6 +61,7 @@ impl Access {
             config,
             telemetry,
             users: ArcSwap::default(),
+            version: None.into(),
             generation: AtomicU64::new(0),
             replaced: watch::Sender::new(()),
             loading: watch::Sender::new(()),
@@ -73,10 +76,19 @@ impl Access {
         self.users.load_full()
     }
 
-    /// Takes over the users of the keyspace.
+    /// Takes over the users of a keyspace, unless it has had them or later ones.
     pub fn replace(&self, users: Arc<Users>) {
-        self.users.store(users);
-        self.announce();
+        let mut version = self.version.lock();
+        if *version < Some(users.version) {
+            *version = Some(users.version);
+            self.users.store(users);
+            self.announce();
+        }
+    }
+
+    /// The next users are taken over in any case.
+    pub fn forget_version(&self) {
+        *self.version.lock() = None;
     }
 
     /// Has all logins looked at again.

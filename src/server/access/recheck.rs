@@ -6,8 +6,8 @@
 //! Invariants
 //! * No data is read or written by a permission whose end was acknowledged before the request came. But
 //!   a read at a level that allows an older state goes by the users of that state, and confirms no login.
-//! * The writes of one hand-over name one revision. So all behind an outdated one are outdated, too, and keep their
-//!   order when they are sent again.
+//! * The writes of one hand-over name one revision. So all of a shard behind an outdated one are outdated, too, and keep
+//!   their order when they are sent again.
 
 use std::sync::Arc;
 
@@ -101,15 +101,18 @@ impl Server {
         replies: &mut [Reply],
     ) {
         if replies.last().is_some_and(|reply| !reply.is_error()) {
-            return client.login.confirm();
+            client.login.confirm();
         }
-        let mut outdated = outdated_at_end((0..replies.len()).collect(), replies);
+        if !replies.iter().any(is_outdated) {
+            return;
+        }
+        let mut outdated = outdated_among((0..replies.len()).collect(), replies);
         for _ in 0..RESENDS_MAX {
             if outdated.is_empty() {
                 return;
             }
             let sent = Box::pin(self.resend(client, items, outdated, replies)).await;
-            outdated = outdated_at_end(sent, replies);
+            outdated = outdated_among(sent, replies);
         }
     }
 
@@ -121,9 +124,14 @@ impl Server {
         mut places: Vec<usize>,
         replies: &mut [Reply],
     ) -> Vec<usize> {
-        let replica = self.replica.load_full();
+        let (replica, shards) = (self.replica.load_full(), self.shards.load_full());
         let latest = |()| self.user_at(client, Consistency::Linearizable);
         let user = reads::barrier(&replica).await.and_then(latest);
+        if user.as_ref().is_ok_and(|user| places.iter().any(|at| items[*at].user == user.revision))
+        {
+            // It is a shard that is behind. If this fails, so does what follows.
+            let _ = shards.spread_common().await;
+        }
         let renew = |item: &Item| -> Result<Item, ReplyError> {
             let user = user.clone()?;
             self.check_item(client, &user, item)?;
@@ -140,15 +148,15 @@ impl Server {
             }
         }
         if !allowed.is_empty() {
-            let answers = replica.write(&allowed).await;
+            let answers = shards.write(&allowed, None).await;
             places.iter().zip(answers).for_each(|(at, reply)| replies[*at] = reply);
         }
         places
     }
 }
 
-/// The last of some places, as far as their replies say that they were outdated.
-fn outdated_at_end(mut places: Vec<usize>, replies: &[Reply]) -> Vec<usize> {
-    let last_other = places.iter().rposition(|at| !is_outdated(&replies[*at]));
-    places.split_off(last_other.map_or(0, |at| at + 1))
+/// Those places whose replies say that they were outdated.
+fn outdated_among(mut places: Vec<usize>, replies: &[Reply]) -> Vec<usize> {
+    places.retain(|at| is_outdated(&replies[*at]));
+    places
 }

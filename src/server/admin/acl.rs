@@ -97,9 +97,10 @@ impl Call<'_> {
             let changes = plan(&users)?;
             let count = changes.len();
             if count == 0 {
-                return Ok(0);
+                // An attempt before may have reached the system shard only.
+                return self.server.shards.load_full().spread_common().await.map(|()| 0);
             }
-            match self.server.replica.load_full().carry_out(change_request(&users, changes)).await {
+            match self.server.carry_out(change_request(&users, changes)).await {
                 reply if is_outdated(&reply) => {}
                 Reply::Error(error) => return Err(error),
                 _ => return Ok(count),

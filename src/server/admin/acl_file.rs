@@ -97,7 +97,7 @@ impl FirstUsers {
         let (Some(loaded), none) = (self.0, Users::default()) else { return };
         while server.users().version == 0 {
             let request = change_request(&none, none.plan_replace(&loaded));
-            let reply = server.replica.load_full().carry_out(request).await;
+            let reply = server.carry_out(request).await;
             if let Reply::Error(error) = &reply
                 && !is_outdated(&reply)
             {

@@ -1,4 +1,4 @@
-//! CLUSTER, for one shard whose master is the leader.
+//! CLUSTER, for one shard whose master is the leader; `masters` is the same for several.
 //!
 //! Redis refuses all of it unless it runs as a cluster. Here it is also answered by a node that
 //! forwards, although INFO and HELLO say `standalone` there: those two are what clients go by that
@@ -13,20 +13,26 @@ use raft::NodeId;
 use resp::{Reply, ReplyError};
 use storage::{SLOTS, Store, View};
 
+use super::masters::{self, Masters};
 use super::place::{Member, Place, host_and_port};
 use super::store::with_store;
 use crate::commands::verbs::ClusterVerb;
-use crate::server::{Server, reads};
+use crate::server::Server;
 
 const LAST_SLOT: u16 = SLOTS - 1;
 
 /// CLUSTER.
-pub async fn cluster(server: &Server, verb: ClusterVerb) -> Reply {
+pub async fn cluster(server: &Arc<Server>, verb: ClusterVerb) -> Reply {
     let replica = server.replica.load_full();
     let place = match verb {
         ClusterVerb::Slots | ClusterVerb::Shards => Place::after_election(&replica).await,
         _ => Place::of(&replica),
     };
+    if server.is_split()
+        && let Some(reply) = Masters::of(server, &place).answer(&verb)
+    {
+        return reply;
+    }
     match verb {
         ClusterVerb::MyId => Reply::bulk(place.node_name(place.me)),
         ClusterVerb::MyShardId => Reply::bulk(place.shard_name()),
@@ -38,6 +44,7 @@ pub async fn cluster(server: &Server, verb: ClusterVerb) -> Reply {
         // Nodes are not linked by Redis's bus.
         ClusterVerb::Links => Reply::EMPTY_ARRAY,
         ClusterVerb::Replicas(node) => replicas(&place, &node).into(),
+        ClusterVerb::SlotStats(choice) => masters::slot_stats(server, &place, choice).await.into(),
         ClusterVerb::CountKeysInSlot(slot) => count_keys_in(server, slot).await.into(),
         ClusterVerb::GetKeysInSlot { slot, count } => keys_in(server, slot, count).await.into(),
     }
@@ -52,8 +59,12 @@ async fn failover(server: &Server, place: &Place) -> Result<Reply, ReplyError> {
 }
 
 fn info(place: &Place) -> String {
-    let has_leader = place.is_served();
-    let served = if has_leader { SLOTS } else { 0 };
+    info_of(place, if place.is_served() { SLOTS } else { 0 }, 1)
+}
+
+/// With so many slots served by so many masters.
+pub(super) fn info_of(place: &Place, served: u16, masters: usize) -> String {
+    let has_leader = served == SLOTS;
     let facts = [
         ("cluster_state", if has_leader { "ok" } else { "fail" }.to_owned()),
         ("cluster_slots_assigned", SLOTS.to_string()),
@@ -61,7 +72,7 @@ fn info(place: &Place) -> String {
         ("cluster_slots_pfail", "0".into()),
         ("cluster_slots_fail", (SLOTS - served).to_string()),
         ("cluster_known_nodes", place.members.len().to_string()),
-        ("cluster_size", "1".into()),
+        ("cluster_size", masters.to_string()),
         ("cluster_current_epoch", place.term.to_string()),
         ("cluster_my_epoch", place.term.to_string()),
         ("cluster_stats_messages_sent", "0".into()),
@@ -78,6 +89,11 @@ fn nodes(place: &Place) -> String {
 /// `id ip:port@bus-port flags master ping pong epoch link slots`
 fn node_line(place: &Place, member: &Member) -> String {
     let leads = place.leader == Some(member.id);
+    line_of(place, member, leads, if leads { format!(" 0-{LAST_SLOT}") } else { String::new() })
+}
+
+/// The same of a master, or not, with these slots.
+pub(super) fn line_of(place: &Place, member: &Member, leads: bool, slots: String) -> String {
     let role = if leads { "master" } else { "slave" };
     let myself = if member.id == place.me { "myself," } else { "" };
     let (fail, link) = if member.is_down { (",fail", "disconnected") } else { ("", "connected") };
@@ -85,7 +101,6 @@ fn node_line(place: &Place, member: &Member) -> String {
         Some(leader) if !leads => place.node_name(leader),
         _ => "-".to_owned(),
     };
-    let slots = if leads { format!(" 0-{LAST_SLOT}") } else { String::new() };
     format!(
         "{} {}@{} {myself}{role}{fail} {master} 0 0 {} {link}{slots}",
         place.node_name(member.id),
@@ -99,17 +114,18 @@ fn node_line(place: &Place, member: &Member) -> String {
 fn slots(place: &Place) -> Reply {
     let Some(master) = place.master() else { return Reply::EMPTY_ARRAY };
     let members = std::iter::once(master).chain(place.followers().filter(|it| !it.is_down));
-    let endpoint = |member: &Member| {
-        Reply::Array(vec![
-            Reply::bulk(member.host.clone()),
-            Reply::Integer(member.port.into()),
-            Reply::bulk(place.node_name(member.id)),
-            Reply::Map(Vec::new()),
-        ])
-    };
     let range = [Reply::Integer(0), Reply::Integer(LAST_SLOT.into())];
-    let range = range.into_iter().chain(members.map(endpoint));
+    let range = range.into_iter().chain(members.map(|member| endpoint(place, member)));
     Reply::Array(vec![Reply::Array(range.collect())])
+}
+
+pub(super) fn endpoint(place: &Place, member: &Member) -> Reply {
+    Reply::Array(vec![
+        Reply::bulk(member.host.clone()),
+        Reply::Integer(member.port.into()),
+        Reply::bulk(place.node_name(member.id)),
+        Reply::Map(Vec::new()),
+    ])
 }
 
 fn shards(place: &Place) -> Reply {
@@ -117,13 +133,16 @@ fn shards(place: &Place) -> Reply {
         Some(_) => vec![Reply::Integer(0), Reply::Integer(LAST_SLOT.into())],
         None => Vec::new(),
     };
-    let nodes = place.members.iter().map(|member| shard_node(place, member)).collect();
+    let nodes = place
+        .members
+        .iter()
+        .map(|member| shard_node(place, member, place.leader == Some(member.id)))
+        .collect();
     let shard = [("slots", Reply::Array(ranges)), ("nodes", Reply::Array(nodes))];
     Reply::Array(vec![Reply::named(shard)])
 }
 
-fn shard_node(place: &Place, member: &Member) -> Reply {
-    let leads = place.leader == Some(member.id);
+pub(super) fn shard_node(place: &Place, member: &Member, leads: bool) -> Reply {
     Reply::named([
         ("id", Reply::bulk(place.node_name(member.id))),
         ("port", Reply::Integer(member.port.into())),
@@ -184,9 +203,7 @@ async fn current_store(server: &Server, slot: u16) -> Result<Arc<Store>, ReplyEr
     if slot >= SLOTS {
         return Err(ReplyError::Raw("ERR Invalid slot".into()));
     }
-    let replica = server.replica.load_full();
-    reads::barrier(&replica).await?;
-    Ok(replica.current.load_full())
+    Ok(server.shards.load_full().latest_here(slot).await?.current.load_full())
 }
 
 /// Calls `f` with the keys of a slot until it has enough of them.

@@ -55,7 +55,7 @@ async fn set_everywhere(server: &Server, pairs: &[(Bytes, Bytes)]) -> Result<Rep
         request.extend([name.clone(), in_bytes(name, value)?]);
     }
     commands::lookup(&request[0]).expect("it is in the table").check(&request)?;
-    Ok(server.replica.load_full().carry_out(request).await)
+    Ok(server.carry_out(request).await)
 }
 
 /// Refuses a name that comes twice. As in Redis, the old name of a limit is another one.
@@ -109,7 +109,9 @@ pub async fn reload_settings(server: &Server) -> Result<Vec<String>, String> {
 
 /// Tells those of a change who keep a setting of their own.
 async fn follow(server: &Server) {
-    server.replica.load().consensus.keep_log_bytes(server.config.now().raft.log_keep_bytes.0);
+    let (replicas, kept) =
+        (server.shards.load().replicas(), server.config.now().raft.log_keep_bytes.0);
+    replicas.iter().for_each(|replica| replica.consensus.keep_log_bytes(kept));
     restrictions::update(server);
     server.slowlog.follow(&server.config);
     server.telemetry.spikes.set_threshold(server.config.now().log.spike_threshold_ms.0);

@@ -43,14 +43,14 @@ const SLEEP_MAX: Duration = Duration::from_secs(3600);
 async fn digest(server: &Server) -> Result<Reply, ReplyError> {
     let replica = server.replica.load_full();
     reads::barrier(&replica).await?;
+    server.check_unsplit("DEBUG DIGEST, unlike `talus cluster digest`,")?;
     let digest = with_store(replica.current.load_full(), |store| store.digest()).await;
     Ok(Reply::simple(forty_digits(&digest)))
 }
 
 /// A digest of each value, of zeros where there is none.
 async fn digest_values(server: &Server, db: u32, keys: Vec<Bytes>) -> Result<Reply, ReplyError> {
-    let replica = server.replica.load_full();
-    reads::barrier(&replica).await?;
+    let replica = server.latest_with(&keys).await?;
     let digests = with_store(replica.current.load_full(), move |store| {
         store.drain()?;
         let snapshot = store.snapshot()?;
@@ -69,16 +69,16 @@ fn forty_digits(digest: &[u8; 16]) -> String {
 /// Brings everything to disk. What is read afterwards comes from there or from rows that equal it,
 /// so there is nothing to load.
 async fn reload(server: &Server) -> Reply {
-    let store = server.replica.load().current.load_full();
-    with_store(store, |store| store.flush()).await;
+    for replica in server.shards.load_full().replicas() {
+        with_store(replica.current.load_full(), |store| store.flush()).await;
+    }
     Reply::OK
 }
 
 async fn object(server: &Server, client: &Client, key: &Bytes) -> Result<Reply, ReplyError> {
-    let replica = server.replica.load_full();
-    reads::barrier(&replica).await?;
+    let replica = server.latest_with(std::slice::from_ref(key)).await?;
     let store = replica.current.load();
-    let view = store.view(client.db(), replica.router.now_ms());
+    let view = store.view(client.db(), replica.packer.now_ms());
     let header = view.header(key).unwrap_or_else(|fault| crate::fault::fatal(&fault));
     header
         .map(|header| Reply::simple(describe(&header, view.usage(key).idle_s)))

@@ -17,16 +17,19 @@ mod raft;
 mod replication;
 mod sentinel;
 mod server;
+mod shards;
 mod stats;
 mod talus;
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
 use std::sync::Arc;
 
 use resp::Reply;
 
 use super::place::Place;
+use crate::server::shards::survey::Seen;
 use crate::server::{Client, Replica, Server};
 use crate::session::{Door, Gatekeeper};
 
@@ -54,6 +57,8 @@ struct Facts<'a> {
     place: Place,
     /// Whether who asks may learn the names of keys.
     shows_keys: bool,
+    /// What all nodes say of the shards with data, if that is asked for.
+    shards: BTreeMap<u16, Seen>,
 }
 
 /// When a section is shown.
@@ -87,6 +92,7 @@ const SECTIONS: &[Section] = &[
     section("keyspace", "Keyspace", Shown::ByDefault, keyspace::fields),
     section("keytypes", "Keytypes", Shown::ByDefault, keyspace::types),
     section("raft", "Raft", Shown::ByDefault, raft::fields),
+    section("shards", "Shards", Shown::OnDemand, shards::fields),
     section("talus", "Talus", Shown::ByDefault, talus::fields),
     section("hotkeys", "Hotkeys", Shown::OnDemand, keys::hot),
     section("bigkeys", "Bigkeys", Shown::OnDemand, keys::big),
@@ -126,12 +132,16 @@ impl Section {
 }
 
 /// INFO.
-pub fn info(server: &Server, client: &Client, names: &[String]) -> Reply {
+pub async fn info(server: &Server, client: &Client, names: &[String]) -> Reply {
+    let counts_keys = |it: &&Section| matches!(it.name, "keyspace" | "keytypes" | "shards");
+    let surveys =
+        server.is_split() && SECTIONS.iter().filter(counts_keys).any(|it| it.is_asked_for(names));
+    let shards = if surveys { server.shards.load_full().survey().await } else { BTreeMap::new() };
     let replica = server.replica.load_full();
     let place = Place::of(&replica);
     let door = server.door(client);
     let shows_keys = client.login.user_among(&server.users()).is_some_and(|it| it.may_list_keys());
-    let facts = Facts { server, door, replica, place, shows_keys };
+    let facts = Facts { server, door, replica, place, shows_keys, shards };
     let known = if door == Door::Sentinel { SENTINEL_SECTIONS } else { SECTIONS };
     let asked = known.iter().filter(|section| section.is_asked_for(names));
     let sections = asked.map(|section| (section.title, (section.fields)(&facts)));

@@ -97,7 +97,7 @@ impl Usage {
     /// Where memory is now.
     pub fn of(server: &Server) -> Self {
         let allocator = Allocator::now();
-        let store = server.replica.load().current.load().stats();
+        let store = server.shards.load().stats();
         Self {
             allocator,
             peak: server.memory.raise(allocator.allocated),

@@ -48,8 +48,7 @@ pub async fn migrate(
     client: &Client,
     migration: &Migration,
 ) -> Result<Reply, ReplyError> {
-    let replica = server.replica.load_full();
-    reads::barrier(&replica).await?;
+    let replica = server.latest_with(&migration.keys).await?;
     let user = server.recheck(client, &migration.request)?.revision;
     let (db, keys, shared) = (client.db(), migration.keys.clone(), Arc::clone(server));
     let dumped =
@@ -73,7 +72,7 @@ pub async fn migrate(
     }
     if !migration.copies && !deletions.is_empty() {
         server.pause.wait(true).await;
-        let replies = replica.write(&deletions).await.into_iter();
+        let replies = server.write(&deletions).await.into_iter();
         replies.map(|reply| client.position.note(reply)).try_for_each(check_deleted)?;
     }
     outcome.map(|()| Reply::OK)

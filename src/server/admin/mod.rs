@@ -19,6 +19,7 @@ mod config;
 mod debug;
 mod info;
 mod latency;
+mod masters;
 mod members;
 mod memory;
 mod migrate;
@@ -57,7 +58,7 @@ pub async fn carry_out(server: &Arc<Server>, client: &Arc<Client>, verb: AdminVe
     use AdminVerb as Verb;
     match verb {
         Verb::Time => time::time(),
-        Verb::Info { sections } => info::info(server, client, &sections),
+        Verb::Info { sections } => info::info(server, client, &sections).await,
         Verb::ConfigGet(patterns) => config::get(server, &patterns),
         Verb::ConfigSet(pairs) => config::set(server, &pairs).await,
         Verb::ConfigRewrite => config::rewrite(server).await,
@@ -68,7 +69,7 @@ pub async fn carry_out(server: &Arc<Server>, client: &Arc<Client>, verb: AdminVe
         Verb::ClientUnpause => clients::unpause(server).await,
         Verb::ClientUnblock { id, error } => clients::unblock(server, id, error),
         Verb::Acl(verb) => acl::acl(server, client, verb).await.into(),
-        Verb::Tracking(verb) => tracking::carry_out(server, client, verb),
+        Verb::Tracking(verb) => tracking::carry_out(server, client, verb).await,
         Verb::Position(verb) => consistency::carry_out(server, client, verb).await.into(),
         Verb::Monitor => monitor::monitor(server, client).await,
         Verb::Debug(verb) => debug::debug(server, client, verb).await,

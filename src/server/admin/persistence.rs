@@ -155,8 +155,7 @@ async fn take_snapshot(server: &Arc<Server>) -> Result<(), ReplyError> {
     let task = tokio::spawn(async move {
         let began = server::now();
         let changes = server.telemetry.counters.keyspace_changes.get();
-        let consensus = server.replica.load().consensus.clone();
-        let taken = consensus.snapshot(SNAPSHOT_TIME_MAX).await.map(drop);
+        let taken = server.shards.load_full().snapshot(SNAPSHOT_TIME_MAX).await.map(drop);
         let taken = taken.map_err(|error| refusal(&error.to_string()));
         let taken = if taken.is_ok() { export::save_rdb_file(&server).await } else { taken };
         if taken.is_ok() {

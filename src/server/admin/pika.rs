@@ -20,17 +20,24 @@ const NAME_BYTES_MAX: usize = 512 << 10;
 /// Carries out the request of a client.
 pub async fn pika(server: &Arc<Server>, client: &Client, verb: PikaVerb) -> Reply {
     let db = client.db();
-    let store = server.replica.load().current.load_full();
+    let replicas = server.shards.load().replicas();
+    let stores: Vec<_> = replicas.iter().map(|replica| replica.current.load_full()).collect();
     match verb {
-        PikaVerb::Compact => run(store, Store::compact_soon).await,
-        PikaVerb::ClearCache => run(store, Store::clear_cache).await,
-        PikaVerb::ResetCacheCounts => run(store, Store::reset_cache_counts).await,
+        PikaVerb::Compact => run(stores, Store::compact_soon).await,
+        PikaVerb::ClearCache => run(stores, Store::clear_cache).await,
+        PikaVerb::ResetCacheCounts => run(stores, Store::reset_cache_counts).await,
         PikaVerb::Uncache(keys) => {
-            run(store, move |store| keys.iter().for_each(|key| store.uncache(db, key))).await
+            run(stores, move |store| keys.iter().for_each(|key| store.uncache(db, key))).await
         }
         PikaVerb::CachedKey => {
             let seed = rand::random::<u32>() as usize;
-            Reply::bulk_or_null(with_store(store, move |it| Ok(it.cached_key(db, seed))).await)
+            Reply::bulk_or_null(
+                tokio::task::spawn_blocking(move || {
+                    stores.iter().find_map(|it| it.cached_key(db, seed))
+                })
+                .await
+                .unwrap_or(None),
+            )
         }
         PikaVerb::PurgeLog(index) => purge_log(server, index).await,
         PikaVerb::DeleteMatching { pattern, count } => {
@@ -39,13 +46,17 @@ pub async fn pika(server: &Arc<Server>, client: &Client, verb: PikaVerb) -> Repl
     }
 }
 
-/// Does something to the store where no client waits behind it.
-async fn run(store: Arc<Store>, action: impl FnOnce(&Store) + Send + 'static) -> Reply {
-    let answer = |store: &Store| {
-        action(store);
-        Ok(Reply::OK)
-    };
-    with_store(store, answer).await
+/// Does something to each store, where no client waits behind it.
+async fn run(stores: Vec<Arc<Store>>, action: impl Fn(&Store) + Clone + Send + 'static) -> Reply {
+    for store in stores {
+        let action = action.clone();
+        let done = move |store: &Store| {
+            action(store);
+            Ok(())
+        };
+        with_store(store, done).await;
+    }
+    Reply::OK
 }
 
 /// Only what a snapshot holds may go, so one is taken if need be. A member that lacks the entries gets that.
@@ -68,6 +79,7 @@ async fn delete_matching(
     let (db, user) = (client.db(), client.login.user().revision);
     let replica = server.replica.load_full();
     reads::barrier(&replica).await?;
+    server.check_unsplit("PKPATTERNMATCHDEL")?;
     let found = long_reads::on_snapshot(
         server,
         &replica,
@@ -85,7 +97,7 @@ async fn delete_matching(
     server.pause.wait(true).await;
     let args = [Bytes::from("DEL")].into_iter().chain(keys).collect();
     let item = Item { db, user, requests: vec![Request { args }], ..Item::default() };
-    Ok(client.position.note(replica.write(&[item]).await.swap_remove(0)))
+    Ok(client.position.note(server.write(&[item]).await.swap_remove(0)))
 }
 
 fn matching(view: &View<'_>, pattern: &[u8], count: usize) -> storage::Result<Vec<Bytes>> {

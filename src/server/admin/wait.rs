@@ -4,6 +4,7 @@
 //! how many nodes besides the leader have it by now. The leader knows how far each member is;
 //! another node asks it.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft::{Consensus, Role};
@@ -11,6 +12,7 @@ use resp::{Reply, ReplyError};
 
 use super::blocked::{self, Unblock};
 use crate::keyspace::Keyspace;
+use crate::server::shards::survey::Seen;
 use crate::server::{Client, Server, reads};
 
 /// How long the leader has to answer once more when the time is over.
@@ -35,6 +37,9 @@ async fn members_reached(
     timeout_ms: u64,
 ) -> Result<u64, ReplyError> {
     let (replica, over) = (server.replica.load_full(), deadline(timeout_ms));
+    if server.is_split() {
+        return in_all_shards(server, client, replicas, timeout_ms).await;
+    }
     // What was answered is in the log, and the end of the log is known at once.
     let mut status = replica.consensus.status();
     if status.role != Role::Leader {
@@ -57,6 +62,35 @@ async fn members_reached(
     }
     let last = tokio::time::timeout(LAST_LOOK_MAX, members_at(&replica.consensus, index));
     Ok(reached.max(last.await.unwrap_or(0)))
+}
+
+/// The least number of members that have what each shard has applied now. Where the connection has written is not kept.
+async fn in_all_shards(
+    server: &Server,
+    client: &Client,
+    replicas: u64,
+    timeout_ms: u64,
+) -> Result<u64, ReplyError> {
+    const PAUSE: Duration = Duration::from_millis(50);
+    let (shards, mut goals, mut reached) = (server.shards.load_full(), BTreeMap::new(), 0);
+    let mut waiting = server.blocked.enter(client.id(), timeout_ms > 0);
+    let mut over = std::pin::pin!(deadline(timeout_ms));
+    loop {
+        let having = |(first, seen): (u16, Seen)| {
+            let Some(leader) = seen.replica.filter(|it| it.leads) else { return 0 };
+            let goal = *goals.entry(first).or_insert(leader.applied);
+            leader.matched.iter().filter(|matched| **matched >= goal).count() as u64
+        };
+        reached = shards.survey().await.into_iter().map(having).min().unwrap_or(0).max(reached);
+        if reached >= replicas {
+            return Ok(reached);
+        }
+        tokio::select! {
+            () = tokio::time::sleep(PAUSE) => {}
+            () = &mut over => return Ok(reached),
+            how = waiting.ended() => return if let Unblock::Error = how { Err(blocked::unblocked()) } else { Ok(reached) },
+        }
+    }
 }
 
 /// Looks again after twice the time, up to a limit, until enough members have the entry. That of a node which

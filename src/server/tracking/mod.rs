@@ -1,7 +1,7 @@
 //! Client-side caching: clients are told when keys change that they may have cached
 //! (<https://redis.io/docs/latest/develop/reference/client-side-caching/>).
 //!
-//! Every node applies every change, so each tells its own clients, and a change of leader is no matter. As in Redis,
+//! Every node applies every change, or hears of it from one that does, so each tells its own clients, and a change of leader is no matter. As in Redis,
 //! a key is known by its name alone, in whichever database.
 //!
 //! Invariants
@@ -143,9 +143,12 @@ pub fn cached_keys<'r>(
 }
 
 /// CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO.
-pub fn carry_out(server: &Server, client: &Arc<Client>, verb: TrackingVerb) -> Reply {
+pub async fn carry_out(server: &Server, client: &Arc<Client>, verb: TrackingVerb) -> Reply {
     match verb {
-        TrackingVerb::On(options) => turn_on(server, client, options).map(|()| Reply::OK).into(),
+        TrackingVerb::On(options) => {
+            server.shards.load_full().listen().await;
+            turn_on(server, client, options).map(|()| Reply::OK).into()
+        }
         TrackingVerb::Off => {
             server.observers.tracking.turn_off(client);
             Reply::OK

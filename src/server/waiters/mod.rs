@@ -63,11 +63,15 @@ impl Waiters {
         Place { waiters: self, id, wake }
     }
 
-    /// Follows the log.
-    pub fn applied(&self, store: &Store, touched: &Touched, attempts: Vec<Attempt>) {
+    /// Follows the log of a store, which may be at another node.
+    pub fn applied(&self, store: Option<&Store>, touched: &Touched, attempts: Vec<Attempt>) {
         self.change(|queues| {
             queues.follow(touched, attempts);
             for db in BTreeSet::from_iter(&touched.emptied) {
+                // A shard cannot tell what the keys of the others hold.
+                let Some(store) = store.filter(|store| !store.is_split()) else {
+                    return queues.begin_anew();
+                };
                 let header = |key: &[u8]| store.view(*db, LOG_TIME).header(key);
                 queues.look_again(*db, |key| {
                     header(key).unwrap_or_else(|fault| crate::fault::fatal(&fault))
@@ -149,7 +153,9 @@ async fn watch_cluster(server: &Server) {
     loop {
         tokio::time::sleep(Duration::from_secs(1)).await;
         let replica = server.replica.load_full();
-        if waiters.has_any() && barrier(&replica).await.is_err() {
+        let is_cut_off =
+            async || barrier(&replica).await.is_err() || !server.shards.load().are_in_touch();
+        if waiters.has_any() && is_cut_off().await {
             waiters.wake_all();
         }
         let members = replica.consensus.status().members;

@@ -33,9 +33,20 @@ impl Log {
         let touched = self.store.commit(txn, Bytes::new()).expect("commits");
         let (wait, changes) = (crate::commands::is_nothing(&reply).then(wait), touched.changes());
         let changes = 0..changes.len();
-        let attempt =
-            |(waiter, node)| Attempt { waiter, node, incarnation: 1, db: 0, wait, changes };
-        self.waiters.applied(&self.store, &touched, waiter.map(attempt).into_iter().collect());
+        let attempt = |(waiter, node)| Attempt {
+            in_vain: Vec::new(),
+            waiter,
+            node,
+            incarnation: 1,
+            db: 0,
+            wait,
+            changes,
+        };
+        self.waiters.applied(
+            Some(&self.store),
+            &touched,
+            waiter.map(attempt).into_iter().collect(),
+        );
     }
 
     fn pop(&self, waiter: u64, node: u64) {

@@ -5,8 +5,18 @@ use storage::DbStats;
 use super::{Facts, Field, field};
 
 pub(super) fn fields(facts: &Facts<'_>) -> Vec<Field> {
-    let now_ms = facts.replica.router.now_ms();
-    facts.replica.current.load().stats().dbs.iter().map(|db| line(db, now_ms)).collect()
+    let now_ms = facts.replica.packer.now_ms();
+    dbs(facts).iter().map(|db| line(db, now_ms)).collect()
+}
+
+/// Those of all shards together.
+fn dbs(facts: &Facts<'_>) -> Vec<DbStats> {
+    if facts.shards.is_empty() {
+        return facts.replica.current.load().stats().dbs;
+    }
+    let (replicas, mut all) = (facts.shards.values().flat_map(|seen| &seen.replica), Vec::new());
+    replicas.flat_map(|replica| replica.dbs()).for_each(|db| db.add_to(&mut all));
+    all
 }
 
 fn line(DbStats { db, keys, deadlines, mean_deadline, .. }: &DbStats, now_ms: u64) -> Field {
@@ -16,7 +26,7 @@ fn line(DbStats { db, keys, deadlines, mean_deadline, .. }: &DbStats, now_ms: u6
 
 /// Apart from the other counts: redis_exporter passes over a database whose line has more than those three.
 pub(super) fn types(facts: &Facts<'_>) -> Vec<Field> {
-    facts.replica.current.load().stats().dbs.iter().map(types_line).collect()
+    dbs(facts).iter().map(types_line).collect()
 }
 
 fn types_line(DbStats { db, kinds, field_deadlines, .. }: &DbStats) -> Field {

@@ -15,7 +15,7 @@ pub(super) fn fields(facts: &Facts<'_>) -> Vec<Field> {
     fields.extend(scripts(facts));
     let data_bytes_max = facts.server.config.now().storage.data_bytes_max.0;
     fields.extend([
-        field("data_bytes", facts.replica.current.load().stats().data_bytes()),
+        field("data_bytes", facts.server.shards.load().stats().data_bytes()),
         field("maxmemory", data_bytes_max),
         field("maxmemory_human", human(data_bytes_max)),
         field("maxmemory_policy", facts.server.config.now().storage.eviction_policy.text()),

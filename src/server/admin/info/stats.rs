@@ -6,7 +6,7 @@ use crate::telemetry::{Counter, Counters, Metrics};
 pub(super) fn fields(facts: &Facts<'_>) -> Vec<Field> {
     let metrics = &facts.server.telemetry;
     let mut fields = traffic(metrics);
-    fields.extend(keys(metrics, &facts.replica.current.load().stats()));
+    fields.extend(keys(metrics, &facts.server.shards.load().stats()));
     let [channels, patterns, shard_channels] = facts.server.pubsub.counts();
     fields.extend([
         field("pubsub_channels", channels),

@@ -20,7 +20,7 @@ pub(super) fn fields(facts: &Facts<'_>) -> Vec<Field> {
         field("log_time_ms", replica.current.load().log_time()),
         field("waiting_write_bytes", replica.router.waiting_bytes()),
     ];
-    fields.extend(store(&replica.current.load().stats()));
+    fields.extend(store(&facts.server.shards.load().stats()));
     fields.extend(log(&replica.wal.stats()));
     fields.extend(counters(&server.telemetry));
     fields.extend(stages(&server.telemetry));

@@ -1,0 +1,138 @@
+//! What the system shard knows of the others: where each is, and what is to become of them.
+//!
+//! Both are notes in its state ([`crate::keyspace::shard`]), in JSON. Each leader writes the row of its own shard, under the log
+//! index that it has applied there: so a late one changes nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use raft::{NodeId, node_of};
+use serde::{Deserialize, Serialize};
+use storage::{SLOTS, View};
+use utoipa::ToSchema;
+
+use crate::keyspace::shard;
+
+/// The name of the note that is the plan; the others are named by the first slots of their shards.
+pub const PLAN: &str = "plan";
+
+/// One state of it.
+#[derive(Debug, Clone, Default)]
+pub struct Map {
+    /// By first slot. None until the first split.
+    pub rows: BTreeMap<u16, Row>,
+    /// What is to be done.
+    pub plan: Plan,
+    /// How often that was changed.
+    pub plan_version: u64,
+}
+
+/// A shard, as its leader has told last.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Row {
+    /// The log index of the shard at which this was so.
+    #[serde(skip)]
+    pub version: u64,
+    /// The slot after its last one.
+    pub end: u16,
+    /// The term of its leader.
+    pub term: u64,
+    /// The node that leads it.
+    pub leader: NodeId,
+    /// Ids of members, not of nodes.
+    pub voters: BTreeSet<NodeId>,
+    /// The same.
+    pub learners: BTreeSet<NodeId>,
+    /// About how large it is; unknown while it has rows of the other side of a split.
+    pub bytes: Option<u64>,
+}
+
+/// What operators have asked for and is not done yet. Whoever leads goes on with it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Plan {
+    /// Slots at which shards are to begin.
+    pub splits: BTreeSet<u16>,
+    /// Whether replicas are moved until the nodes have about as much.
+    pub is_balancing: bool,
+    /// Nodes that are to be removed once they have no replicas.
+    pub leaving: BTreeSet<NodeId>,
+    /// The one move that is under way.
+    pub moving: Option<Move>,
+}
+
+/// A change of the voters of a shard.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Move {
+    /// The first slot of the shard.
+    pub shard: u16,
+    /// The node that gives its replica up; none if there is to be one more.
+    pub from: Option<NodeId>,
+    /// The node that gets one; none if there is to be one less.
+    pub to: Option<NodeId>,
+}
+
+impl Map {
+    /// That of a state of the system shard. What a later version has written, and this one cannot read, is left out.
+    ///
+    /// # Errors
+    /// A fault.
+    pub fn of(view: &View<'_>) -> storage::Result<Self> {
+        let mut map = Self::default();
+        if let Some((version, text)) = shard::note_in(view, PLAN)? {
+            (map.plan_version, map.plan) =
+                (version, serde_json::from_slice(&text).unwrap_or_default());
+        }
+        if view.is_split() {
+            shard::for_each_note(view, |name, version, text| {
+                let first = serde_json::from_slice(name).ok();
+                let row = serde_json::from_slice(text).ok().map(|row| Row { version, ..row });
+                map.rows.extend(first.zip(row));
+            })?;
+        }
+        Ok(map)
+    }
+
+    /// Whether its rows have each slot once: no split is half told.
+    pub fn is_whole(&self) -> bool {
+        let follows = |end, (first, row): (&u16, &Row)| (end == *first).then_some(row.end);
+        self.rows.iter().try_fold(0, follows) == Some(SLOTS)
+    }
+
+    /// The shard in which a slot is, or was before a split that is not told yet.
+    pub fn row_of(&self, slot: u16) -> Option<(u16, &Row)> {
+        self.rows.range(..=slot).next_back().map(|(first, row)| (*first, row))
+    }
+}
+
+impl Row {
+    /// The nodes of its voters.
+    pub fn voting_nodes(&self) -> BTreeSet<NodeId> {
+        self.voters.iter().copied().map(node_of).collect()
+    }
+
+    /// The member at a node, if there is one.
+    pub fn member_at(&self, node: NodeId) -> Option<NodeId> {
+        self.voters.union(&self.learners).copied().find(|member| node_of(*member) == node)
+    }
+}
+
+impl fmt::Display for Move {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (self.from, self.to) {
+            (Some(from), Some(to)) => write!(f, "a replica moves from node {from} to node {to}"),
+            (None, Some(to)) => write!(f, "node {to} gets a replica"),
+            (Some(from), None) => write!(f, "node {from} gives its replica up"),
+            (None, None) => write!(f, "nothing moves"),
+        }
+    }
+}
+
+impl Move {
+    /// Whether the voters of its shard are as it wants them.
+    pub fn is_done(&self, voters: &BTreeSet<NodeId>) -> bool {
+        self.from.is_none_or(|from| !voters.contains(&from))
+            && self.to.is_none_or(|to| voters.contains(&to))
+    }
+}

@@ -1,0 +1,335 @@
+//! All shards, as one node knows them: which slots each has, the way to its leader, and its replica here if there is one.
+//!
+//! ```text
+//! item → dispatch ─ by its slot ─→ Route ─┬─ write → Router → the leader
+//!            ↑                            └─ read  → the replica here, or `remote`: one elsewhere
+//!            └────── "beyond slot N": a shard begins there ──────┘
+//! ```
+//! Until the first split there is only the system shard. `raft/SHARDS.md` has the design; `src/node/shards/` splits and moves.
+//!
+//! Invariants
+//! * Shards only split, so what a node knows of them is never wrong, only too coarse. It learns from its replicas, from the
+//!   map, and from the answers that it gets.
+//! * A route is never dropped: see [`crate::router`].
+
+mod dispatch;
+mod jobs;
+pub mod map;
+mod relay;
+mod remote;
+pub mod survey;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+
+use std::time::Duration;
+
+use arc_swap::{ArcSwap, ArcSwapOption};
+use parking_lot::Mutex;
+use proto::node::v1 as wire;
+use raft::{NodeId, ShardId, SnapshotError};
+use resp::ReplyError;
+use storage::Stats;
+use tonic::transport::Channel;
+
+use super::{Observers, Replica};
+use crate::keyspace::shard::Common;
+use crate::router::Router;
+pub(super) use dispatch::Way;
+pub use jobs::Jobs;
+use map::Map;
+pub use relay::{ChangesStream, listen_regularly, serve_changes};
+pub(super) use remote::fetch;
+pub use remote::serve_read;
+
+/// Makes the router of a shard.
+pub type Routers = Box<dyn Fn(ShardId) -> Router + Send + Sync>;
+
+/// See the module. They are those of one life.
+pub struct Shards {
+    /// The replica of the system shard.
+    pub system: Arc<Replica>,
+    system_route: Arc<Route>,
+    /// Those with data, in order.
+    routes: ArcSwap<Vec<Arc<Route>>>,
+    /// Held while routes are added.
+    routers: Mutex<Routers>,
+    map: ArcSwap<Map>,
+    /// What was read last of the system shard, and at which index.
+    read: Mutex<(u64, Arc<Common>)>,
+    observers: Arc<Observers>,
+    interest: relay::Interest,
+}
+
+/// One shard.
+pub struct Route {
+    /// Its id.
+    pub shard: ShardId,
+    /// The way of writes to its leader.
+    pub router: Router,
+    replica: ArcSwapOption<Replica>,
+    /// Whether that replica is one to stay, and has the data.
+    is_serving: AtomicBool,
+    /// Nodes that may have a replica, the likeliest leader first.
+    nodes: Mutex<Vec<NodeId>>,
+    /// Requests of this node's clients: since the last full second, and in that.
+    requests: [AtomicU64; 2],
+    /// Those of its store, a moment ago.
+    stats: Mutex<Stats>,
+    relay: relay::Relay,
+}
+
+impl Shards {
+    /// Those of a node that knows of no split yet.
+    pub fn new(system: Arc<Replica>, routers: Routers, observers: Arc<Observers>) -> Self {
+        let system_route = Arc::new(Route::new(ShardId::SYSTEM, system.router.clone()));
+        system_route.replica.store(Some(Arc::clone(&system)));
+        system_route.is_serving.store(true, Relaxed);
+        let (routes, map, read, interest) = Default::default();
+        Self {
+            system,
+            system_route,
+            routes,
+            routers: Mutex::new(routers),
+            map,
+            read,
+            observers,
+            interest,
+        }
+    }
+
+    /// Whether this node knows of a split.
+    pub fn is_split(&self) -> bool {
+        !self.routes.load().is_empty()
+    }
+
+    /// The shards with data, in order.
+    pub fn routes(&self) -> Arc<Vec<Arc<Route>>> {
+        self.routes.load_full()
+    }
+
+    /// The shard that has a slot, or had it before a split.
+    pub fn route_of(&self, slot: u16) -> Arc<Route> {
+        let routes = self.routes.load();
+        let after = routes.partition_point(|route| route.first() <= slot);
+        Arc::clone(after.checked_sub(1).map_or(&self.system_route, |at| &routes[at]))
+    }
+
+    /// The node that leads the shard of a slot, if one is known to.
+    pub fn leader_of(&self, slot: u16) -> Option<NodeId> {
+        let route = self.route_of(slot);
+        let Some(replica) = route.serving() else {
+            let told = self.map.load().rows.get(&route.first()).map(|row| row.leader);
+            return told.filter(|node| self.system.consensus.is_present(*node));
+        };
+        replica.consensus.glance(|status| status.leader.map(raft::node_of))
+    }
+
+    /// The replica here that has a slot, behind a barrier: for what a node answers by itself.
+    ///
+    /// # Errors
+    /// When there is none, or no leader with a quorum.
+    pub(super) async fn latest_here(&self, slot: u16) -> Result<Arc<Replica>, ReplyError> {
+        loop {
+            let absent = || ReplyError::Raw(format!("ERR slot {slot} has no replica at this node"));
+            let replica = self.route_of(slot).serving().ok_or_else(absent)?;
+            super::reads::barrier(&replica).await?;
+            match replica.current.load().slots().end {
+                end if end <= slot => self.learn(end),
+                _ => return Ok(replica),
+            };
+        }
+    }
+
+    /// The shard that begins at a slot, which one is known to. Until more is known it is looked for where its parent is.
+    pub fn learn(&self, first: u16) -> Arc<Route> {
+        let (routers, shard) = (self.routers.lock(), ShardId::from_slot(first));
+        let add = |first: u16| {
+            let (parent, shard) = (self.route_of(first), ShardId::from_slot(first));
+            if parent.shard != shard {
+                let route = Route::new(shard, routers(shard));
+                route.expect(0, parent.nodes());
+                let mut routes = Vec::clone(&self.routes.load());
+                routes.insert(routes.partition_point(|it| it.shard < shard), Arc::new(route));
+                self.routes.store(Arc::new(routes));
+            }
+        };
+        if self.route_of(first).shard != shard {
+            self.system.consensus.probe_all();
+            [0, first].into_iter().for_each(add);
+        }
+        self.route_of(first)
+    }
+
+    /// The replica of a shard that runs here.
+    pub fn replica(&self, shard: ShardId) -> Option<Arc<Replica>> {
+        let route = shard
+            .first_slot()
+            .map_or_else(|| Arc::clone(&self.system_route), |it| self.route_of(it));
+        route.replica().filter(|_| route.shard == shard)
+    }
+
+    /// All replicas that run here, that of the system shard first.
+    pub fn replicas(&self) -> Vec<Arc<Replica>> {
+        [&self.system_route]
+            .into_iter()
+            .chain(self.routes.load().iter())
+            .filter_map(|it| it.replica())
+            .collect()
+    }
+
+    /// The same for what is done ten times a second: of those that rest, a part in each round.
+    pub fn awake(&self, round: usize) -> impl Iterator<Item = Arc<Replica>> + use<> {
+        const ROUNDS: usize = 10;
+        let is_due = move |at: usize, it: &Replica| {
+            !it.consensus.is_resting() || at % ROUNDS == round % ROUNDS
+        };
+        self.replicas()
+            .into_iter()
+            .enumerate()
+            .filter(move |(at, it)| is_due(*at, it))
+            .map(|(_, it)| it)
+    }
+
+    /// The map as it was [read](Self::refresh) last.
+    pub fn map(&self) -> Arc<Map> {
+        self.map.load_full()
+    }
+
+    /// What all shards are to have in common, by the same state. Empty until the first split.
+    pub fn common(&self) -> Arc<Common> {
+        Arc::clone(&self.read.lock().1)
+    }
+
+    /// Reads the state of the system shard again, if that has changed.
+    pub fn refresh(&self) {
+        let (mut read, applied) = (self.read.lock(), self.system.consensus.applied());
+        if read.0 == applied {
+            return;
+        }
+        let (map, common) =
+            read_system(&self.system).unwrap_or_else(|fault| crate::fault::fatal(&fault));
+        *read = (applied, Arc::new(common));
+        let old = self.map.swap(Arc::new(map));
+        for (first, row) in
+            self.map().rows.iter().filter(|(first, row)| old.rows.get(first) != Some(row))
+        {
+            let others = row.voting_nodes().into_iter().filter(|node| *node != row.leader);
+            self.learn(*first).expect(row.term, [row.leader].into_iter().chain(others).collect());
+        }
+    }
+
+    /// Takes a snapshot of one replica after the other. Returns the log index of that of the system shard.
+    ///
+    /// # Errors
+    /// When one takes longer than `limit`.
+    pub async fn snapshot(&self, limit: Duration) -> Result<u64, SnapshotError> {
+        for replica in self.routes().iter().filter_map(|route| route.serving()) {
+            replica.consensus.snapshot(limit).await?;
+        }
+        self.system.consensus.snapshot(limit).await
+    }
+
+    /// The figures of all stores here together; those of shards with data are a moment old.
+    pub fn stats(&self) -> Stats {
+        let mut stats = self.system.current.load().stats();
+        self.routes.load().iter().for_each(|route| stats.add(&route.stats.lock()));
+        stats
+    }
+
+    /// The way to a node, and what is to be said to it about a shard.
+    fn call(&self, node: NodeId, shard: ShardId) -> Option<(Channel, wire::Route)> {
+        let address = self.system.consensus.glance(|status| status.members.get(&node).cloned())?;
+        let cluster = self.system.identity.cluster().0.to_vec().into();
+        let source = self.system.identity.node;
+        let route =
+            wire::Route { cluster, shard: shard.0, target: node, source, ..Default::default() };
+        Some((self.system.peers.channel(&address).ok()?, route))
+    }
+
+    /// The shard that another node asks for, if it is served here.
+    fn asked_for(
+        &self,
+        route: Option<&wire::Route>,
+    ) -> Result<(Arc<Route>, Arc<Replica>), tonic::Status> {
+        let shard = ShardId(self.system.broadcast.admit(route)?.shard);
+        let route =
+            shard.first_slot().map(|first| self.route_of(first)).filter(|it| it.shard == shard);
+        let served = route.and_then(|route| Some((Arc::clone(&route), route.serving()?)));
+        served.ok_or_else(|| tonic::Status::not_found(format!("shard {shard} is not on this node")))
+    }
+}
+
+fn read_system(system: &Replica) -> storage::Result<(Map, Common)> {
+    let store = system.current.load();
+    let view = store.view(0, 0);
+    let index = super::consistency::applied_index(view.applied());
+    let common = if view.is_split() { Common::of(&view, index)? } else { Common::default() };
+    Ok((Map::of(&view)?, common))
+}
+
+impl Route {
+    fn new(shard: ShardId, router: Router) -> Self {
+        let (replica, is_serving, nodes, requests, stats, relay) = Default::default();
+        Self { shard, router, replica, is_serving, nodes, requests, stats, relay }
+    }
+
+    /// Its first slot.
+    pub fn first(&self) -> u16 {
+        self.shard.first_slot().unwrap_or(0)
+    }
+
+    /// Its replica here, if one runs.
+    pub fn replica(&self) -> Option<Arc<Replica>> {
+        self.replica.load_full()
+    }
+
+    /// The same if clients may read there.
+    pub fn serving(&self) -> Option<Arc<Replica>> {
+        self.is_serving.load(Relaxed).then(|| self.replica())?
+    }
+
+    /// A replica runs here from now on, or none.
+    pub fn set_replica(&self, replica: Option<Arc<Replica>>) {
+        match &replica {
+            Some(replica) => self.router.attach(replica.packer.clone()),
+            None => self.router.detach(),
+        }
+        self.replica.store(replica);
+        self.measure();
+    }
+
+    /// Takes the figures of its store.
+    pub fn measure(&self) {
+        let stats = self.replica().map(|replica| replica.current.load().stats());
+        *self.stats.lock() = stats.unwrap_or_default();
+    }
+
+    /// [`Stats::data_bytes`] as measured last.
+    pub fn data_bytes(&self) -> u64 {
+        self.stats.lock().data_bytes()
+    }
+
+    /// To be called once a second.
+    pub fn end_second(&self) {
+        self.requests[1].store(self.requests[0].swap(0, Relaxed), Relaxed);
+    }
+
+    pub(super) fn count(&self, requests: usize) {
+        self.requests[0].fetch_add(requests as u64, Relaxed);
+    }
+
+    fn expect(&self, term: u64, nodes: Vec<NodeId>) {
+        self.nodes.lock().clone_from(&nodes);
+        self.router.guess(term, nodes);
+    }
+
+    /// Nodes that may have a replica, the likeliest leader first.
+    fn nodes(&self) -> Vec<NodeId> {
+        let of_status = |it: &raft::Status| {
+            it.leader.iter().chain(&it.voters).map(|id| raft::node_of(*id)).collect()
+        };
+        self.serving()
+            .map_or_else(|| self.nodes.lock().clone(), |it| it.consensus.glance(of_status))
+    }
+}

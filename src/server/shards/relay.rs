@@ -1,0 +1,310 @@
+//! How a node hears of the changes in shards of which it has no replica, for its clients that wait, track or subscribe.
+//!
+//! While it has such clients, a node that has a replica relays to it what that applies.
+//!
+//! Invariants
+//! * The changes of a shard come from one source at a time: the replica here if it serves, else one stream.
+//! * Whenever the source changes, or may have missed anything, observers are told as of a snapshot: waiters ask again,
+//!   and caches are invalidated.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures::future::join_all;
+use futures::stream::{BoxStream, StreamExt};
+use parking_lot::Mutex;
+use proto::log::v1::Origin;
+use proto::node::v1::cluster_client::ClusterClient;
+use proto::node::v1::{self as wire, Changed, KeyChange, Publication, ScriptRead, WaitAttempt};
+use raft::NodeId;
+use storage::{Change, Kind, Message, Store, Touched};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{sleep, timeout};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Status, Streaming};
+
+use super::{Route, Shards};
+use crate::clock::now;
+use crate::commands::acl::{Caller, Users};
+use crate::keyspace::{Attempt, Observer};
+use crate::server::{Observers, Server};
+
+/// Commits that wait for one node. If it takes them more slowly, its stream ends.
+const WAITING_MAX: usize = 256;
+/// For so long after its last such client a node goes on listening.
+const LINGER: Duration = Duration::from_secs(60);
+/// Between two looks at whether that is needed, and whether the source is there.
+const PERIOD: Duration = Duration::from_millis(250);
+/// How long a stream may take to begin.
+const BEGIN_MAX: Duration = Duration::from_secs(1);
+
+/// What a node sends to one that listens.
+pub type ChangesStream = BoxStream<'static, Result<Changed, Status>>;
+
+/// When this node last had a client that needs changes.
+#[derive(Default)]
+pub(super) struct Interest(Mutex<Option<Instant>>);
+
+/// Both ends of the streams of one shard at this node.
+#[derive(Default)]
+pub(super) struct Relay {
+    listeners: Mutex<Vec<mpsc::Sender<Changed>>>,
+    is_listening: AtomicBool,
+}
+
+/// Hears of what one replica applies.
+struct ShardObserver {
+    route: Weak<Route>,
+    node: Arc<Observers>,
+}
+
+impl Observer for ShardObserver {
+    fn applied(&self, store: &Store, touched: Touched, attempts: Vec<Attempt>) {
+        let Some(route) = self.route.upgrade().filter(|it| it.is_serving.load(Relaxed)) else {
+            return;
+        };
+        let mut listeners = route.relay.listeners.lock();
+        if !listeners.is_empty() {
+            let changed = pack(&touched, &attempts);
+            listeners.retain(|listener| listener.try_send(changed.clone()).is_ok());
+        }
+        drop(listeners);
+        self.node.applied(store, touched, attempts);
+    }
+
+    fn users_changed(&self, users: Arc<Users>) {
+        self.node.users_changed(users);
+    }
+
+    fn called(&self, origin: Origin, caller: &Caller) {
+        self.node.called(origin, caller);
+    }
+
+    fn replaced(&self) {
+        self.route.upgrade().inspect(|route| route.relay.listeners.lock().clear());
+        self.node.replaced();
+    }
+}
+
+impl Shards {
+    /// Who is to hear of what a replica applies.
+    pub fn observer_of(&self, route: &Arc<Route>) -> Arc<dyn Observer> {
+        Arc::new(ShardObserver { route: Arc::downgrade(route), node: Arc::clone(&self.observers) })
+    }
+
+    /// Says whether clients may read at the replica of a shard.
+    pub fn set_serving(&self, route: &Route, serves: bool) {
+        if route.is_serving.swap(serves, Relaxed) != serves {
+            route.relay.listeners.lock().clear();
+            self.observers.replaced();
+        }
+    }
+
+    /// Whether every replica here at which clients read hears of a leader. Those that do not end their streams.
+    pub(in crate::server) fn are_in_touch(&self) -> bool {
+        let is_cut_off = |route: &&Arc<Route>| {
+            route
+                .serving()
+                .is_some_and(|it| !it.consensus.is_resting() && it.consensus.contact().is_err())
+        };
+        self.routes
+            .load()
+            .iter()
+            .filter(is_cut_off)
+            .map(|route| route.relay.listeners.lock().clear())
+            .count()
+            == 0
+    }
+
+    /// A client needs changes from now on. Returns when the streams have begun that were missing, or could not.
+    pub(in crate::server) async fn listen(self: &Arc<Self>) {
+        if !self.is_split() {
+            return;
+        }
+        *self.interest.0.lock() = Some(now());
+        let is_missing = |route: &&Arc<Route>| {
+            !route.is_serving.load(Relaxed) && !route.relay.is_listening.swap(true, Relaxed)
+        };
+        let begin = |route: &Arc<Route>| {
+            let (begun, has_begun) = oneshot::channel();
+            tokio::spawn(Arc::clone(self).listen_to(Arc::clone(route), begun));
+            has_begun
+        };
+        join_all(self.routes().iter().filter(is_missing).map(begin)).await;
+    }
+
+    /// `begun` is dropped after the first attempt.
+    async fn listen_to(self: Arc<Self>, route: Arc<Route>, begun: oneshot::Sender<()>) {
+        let (mut begun, mut had_source) = (Some(begun), true);
+        while self.needs(&route) {
+            let source = self.open(&route).await;
+            if std::mem::replace(&mut had_source, source.is_some()) || had_source {
+                self.observers.replaced();
+            }
+            begun.take();
+            match source {
+                Some((node, stream)) => self.take_changes(&route, node, stream).await,
+                None => sleep(PERIOD).await,
+            }
+        }
+        route.relay.is_listening.store(false, Relaxed);
+    }
+
+    fn needs(&self, route: &Route) -> bool {
+        !route.is_serving.load(Relaxed)
+            && self.interest.0.lock().is_some_and(|at| at.elapsed() < LINGER)
+    }
+
+    async fn open(&self, route: &Route) -> Option<(NodeId, Streaming<Changed>)> {
+        for node in route.nodes().into_iter().filter(|node| self.system.consensus.is_present(*node))
+        {
+            let opened = async {
+                let (channel, route) = self.call(node, route.shard)?;
+                let mut client = ClusterClient::new(channel).max_decoding_message_size(usize::MAX);
+                let mut stream = client.changes(route).await.ok()?.into_inner();
+                stream.message().await.ok()?.map(|_| stream)
+            };
+            if let Ok(Some(stream)) = timeout(BEGIN_MAX, opened).await {
+                return Some((node, stream));
+            }
+        }
+        None
+    }
+
+    async fn take_changes(&self, route: &Route, node: NodeId, mut stream: Streaming<Changed>) {
+        while self.needs(route) && self.system.consensus.is_present(node) {
+            match timeout(PERIOD, stream.message()).await {
+                Ok(Ok(Some(changed))) => {
+                    let (touched, attempts) = unpack(changed);
+                    self.observers.applied_elsewhere(touched, attempts);
+                }
+                Ok(_) => return,
+                Err(_) => {}
+            }
+        }
+    }
+}
+
+/// Listens while this node has clients that need it, also to shards that are new or have left it.
+pub async fn listen_regularly(server: Arc<Server>) {
+    loop {
+        sleep(PERIOD).await;
+        let (shards, observers) = (server.shards.load_full(), &server.observers);
+        let has_subscribers = || server.clients.all().iter().any(|client| client.is_subscriber());
+        if !shards.is_split() {
+            continue;
+        }
+        if !shards.are_in_touch() {
+            observers.tracking.invalidate_all();
+        }
+        if observers.waiters.has_any()
+            || observers.tracking.counts().clients > 0
+            || has_subscribers()
+        {
+            shards.listen().await;
+        }
+    }
+}
+
+/// Begins a stream to another node.
+///
+/// # Errors
+/// When the shard is not served here.
+pub fn serve_changes(shards: &Shards, asked: &wire::Route) -> Result<ChangesStream, Status> {
+    let (route, _) = shards.asked_for(Some(asked))?;
+    let (listener, changes) = mpsc::channel(WAITING_MAX);
+    let _ = listener.try_send(Changed::default());
+    let mut listeners = route.relay.listeners.lock();
+    listeners.retain(|other| !other.is_closed());
+    listeners.push(listener);
+    Ok(ReceiverStream::new(changes).map(Ok).boxed())
+}
+
+fn pack(touched: &Touched, attempts: &[Attempt]) -> Changed {
+    let number = |kind: Option<Kind>| kind.map_or(0, |kind| kind as u32 + 1);
+    let change = |(key, it): (&[u8], &Change)| KeyChange {
+        db: it.db,
+        key: Bytes::copy_from_slice(key),
+        event: it.event.into(),
+        author: it.author,
+        kind_before: number(it.before),
+        kind: number(it.after),
+        size_before: it.size_before,
+        size: it.size,
+        has_new_deadline: it.has_new_deadline,
+    };
+    let publication = |it: &Message| Publication {
+        channel: it.channel.clone(),
+        message: it.payload.clone(),
+        sharded: it.sharded,
+    };
+    let attempt = |it: &Attempt| WaitAttempt {
+        waiter: it.waiter,
+        node: it.node,
+        incarnation: it.incarnation,
+        db: it.db,
+        in_vain: it.in_vain.clone(),
+        first_change: it.changes.start as u64,
+        changes: it.changes.len() as u64,
+    };
+    Changed {
+        changes: touched.changes().map(change).collect(),
+        emptied: touched.emptied.clone(),
+        publications: touched.messages.iter().map(publication).collect(),
+        attempts: attempts.iter().map(attempt).collect(),
+        reads: touched
+            .calls
+            .reads
+            .iter()
+            .cloned()
+            .map(|(author, key)| ScriptRead { author, key })
+            .collect(),
+    }
+}
+
+fn unpack(changed: Changed) -> (Touched, Vec<Attempt>) {
+    let kind = |number: u32| Kind::ALL.get(number.checked_sub(1)? as usize).copied();
+    let mut touched = Touched::default();
+    for it in changed.changes {
+        let KeyChange { db, author, size, size_before, has_new_deadline, .. } = it;
+        let (event, before, after) = (lasting(it.event), kind(it.kind_before), kind(it.kind));
+        touched.push(
+            &it.key,
+            Change {
+                db,
+                key: 0..0,
+                event,
+                author,
+                before,
+                after,
+                size,
+                size_before,
+                has_new_deadline,
+            },
+        );
+    }
+    let message =
+        |it: Publication| Message { sharded: it.sharded, channel: it.channel, payload: it.message };
+    touched.emptied = changed.emptied;
+    touched.messages = changed.publications.into_iter().map(message).collect();
+    touched.calls.reads = changed.reads.into_iter().map(|it| (it.author, it.key)).collect();
+    let attempt = |it: WaitAttempt| {
+        let changes = it.first_change as usize..(it.first_change + it.changes) as usize;
+        Attempt::of(it.waiter, [it.node, it.incarnation], it.db, it.in_vain, changes)
+    };
+    (touched, changed.attempts.into_iter().map(attempt).collect())
+}
+
+/// The name of an event, for as long as the process runs. There are no more of them than commands.
+fn lasting(event: String) -> &'static str {
+    static NAMES: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
+    let mut names = NAMES.lock();
+    names.get(event.as_str()).copied().unwrap_or_else(|| {
+        let name = &*event.leak();
+        names.insert(name);
+        name
+    })
+}

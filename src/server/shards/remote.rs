@@ -1,0 +1,142 @@
+//! Reads whose replies are made whole, at this node's replica of a shard or at another node's.
+//!
+//! Another node always takes the barrier: the next read may go to a third one. Its replies are held in memory, so they have
+//! the budget of a write.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use prost::Message;
+use proto::log::v1::{Batch, Item};
+use proto::node::v1::cluster_client::ClusterClient;
+use proto::node::v1::{ReadReply, ReadRequest};
+use raft::NodeId;
+use resp::{Protocol, Reply, ReplyError};
+use tokio::time::{Instant, sleep, timeout};
+use tonic::Status;
+
+use super::{Route, Shards};
+use crate::config::Consistency;
+use crate::server::consistency::catch_up_anonymously;
+use crate::server::{Server, reads};
+
+/// With so many bytes of replies the other items are left to another call.
+const REPLY_BYTES_ENOUGH: usize = 1 << 20;
+/// How long a node that is present may take over a call.
+const CALL_MAX: Duration = Duration::from_secs(30);
+/// Between two looks whether it is, and between two rounds of calls.
+const PAUSE: Duration = Duration::from_millis(20);
+
+/// A reply for each item.
+///
+/// # Errors
+/// `CLUSTERDOWN` when no replica can be read in time.
+pub(super) async fn read(
+    server: &Arc<Server>,
+    shards: &Shards,
+    route: &Route,
+    items: &[&Item],
+    consistency: Consistency,
+) -> Result<Vec<Reply>, ReplyError> {
+    let (mut replies, patience) = (Vec::new(), server.config.now().raft.read_timeout_ms.duration());
+    let mut deadline = Instant::now() + patience;
+    while let rest @ [_, ..] = &items[replies.len()..] {
+        let answered = match route.serving() {
+            Some(replica) => read_here(server, &replica, rest, consistency).await,
+            None => fetch(server, shards, route, rest).await,
+        };
+        match answered {
+            Ok(more) => {
+                replies.extend(more);
+                deadline = Instant::now() + patience;
+            }
+            Err(error) if Instant::now() >= deadline => return Err(error),
+            // It may be about to be born, or to go.
+            Err(_) => sleep(PAUSE).await,
+        }
+    }
+    Ok(replies)
+}
+
+async fn read_here(
+    server: &Arc<Server>,
+    replica: &crate::server::Replica,
+    items: &[&Item],
+    consistency: Consistency,
+) -> Result<Vec<Reply>, ReplyError> {
+    catch_up_anonymously(replica, consistency).await?;
+    let mut replies = Vec::with_capacity(items.len());
+    for item in items {
+        replies.push(reads::item(server, replica, item, consistency).await?);
+        tokio::task::coop::consume_budget().await;
+    }
+    Ok(replies)
+}
+
+/// The replies to the first items, at least one, from the first node that gives them. By then this node has the users that
+/// were in force there.
+///
+/// # Errors
+/// `CLUSTERDOWN` when none does.
+pub async fn fetch(
+    server: &Server,
+    shards: &Shards,
+    route: &Route,
+    items: &[&Item],
+) -> Result<Vec<Reply>, ReplyError> {
+    let mut batch = BytesMut::new();
+    items.iter().for_each(|item| proto::log::put_item(item, &mut batch));
+    let (batch, consensus) = (batch.freeze(), &shards.system.consensus);
+    for node in route.nodes().into_iter().filter(|node| consensus.is_present(*node)) {
+        let Some(ReadReply { replies, users }) = ask(shards, route, node, batch.clone()).await
+        else {
+            continue;
+        };
+        if users > server.access().users().version {
+            reads::barrier(&shards.system).await?;
+        }
+        if let Ok(replies) = resp::decode_replies(&replies) {
+            return Ok(replies);
+        }
+    }
+    Err(ReplyError::ClusterDown("cannot read: no replica of the shard answers".into()))
+}
+
+async fn ask(shards: &Shards, route: &Route, node: NodeId, batch: Bytes) -> Option<ReadReply> {
+    let (channel, route) = shards.call(node, route.shard)?;
+    let mut client = ClusterClient::new(channel).max_decoding_message_size(usize::MAX);
+    let is_gone = async {
+        while shards.system.consensus.is_present(node) {
+            sleep(PAUSE).await;
+        }
+    };
+    tokio::select! {
+        reply = timeout(CALL_MAX, client.read(ReadRequest { route: Some(route), batch })) => {
+            Some(reply.ok()?.ok()?.into_inner())
+        }
+        () = is_gone => None,
+    }
+}
+
+/// Answers another node.
+///
+/// # Errors
+/// When the shard cannot be read here.
+pub async fn serve_read(server: Arc<Server>, request: ReadRequest) -> Result<ReadReply, Status> {
+    let (_, replica) = server.shards.load().asked_for(request.route.as_ref())?;
+    let batch =
+        Batch::decode(request.batch).map_err(|it| Status::invalid_argument(it.to_string()))?;
+    let unavailable = |error: ReplyError| Status::unavailable(error.to_string());
+    reads::barrier(&replica).await.map_err(unavailable)?;
+    let mut replies = BytesMut::new();
+    for item in &batch.items {
+        let reply = reads::item(&server, &replica, item, Consistency::Linearizable).await;
+        resp::encode(&reply.map_err(unavailable)?, Protocol::Node, &mut replies);
+        if replies.len() >= REPLY_BYTES_ENOUGH {
+            break;
+        }
+        tokio::task::coop::consume_budget().await;
+    }
+    Ok(ReadReply { replies: replies.freeze(), users: server.access().users().version })
+}
