@@ -38,6 +38,12 @@ impl Config {
     }
 }
 
+/// Raises the limit of a node that has so many stores more, as far as that is allowed.
+pub fn provide_for_stores(config: &Config, stores: usize) {
+    let more = (stores * storage::OPEN_FILES_MAX) as u64;
+    raise_limit(config.own_files() + u64::from(config.server.clients_max) + more);
+}
+
 /// Raises the limit of a process that opens one store and serves nobody, as far as that is allowed.
 pub fn provide_store_files() {
     raise_limit(storage::OPEN_FILES_MAX as u64 + SUNDRY);

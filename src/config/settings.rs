@@ -426,6 +426,20 @@ settings! {
         /// volatile-random or volatile-ttl, as in Redis.
         eviction_policy: EvictionPolicy = "noeviction" .redis("maxmemory-policy").live();
     }
+    /// Several Raft groups, each with a range of the slots; `talus cluster split` and `balance` are the
+    /// way by hand. The same on all nodes, please.
+    shards: Shards {
+        /// A cluster that has never been split is split into so many. That cannot be undone, and from
+        /// then on a transaction or a script has to stay within one shard.
+        count: u32 = "1" .within(1, 1024).flag("shards", "COUNT");
+        /// So many nodes have a replica of a shard that votes, if there are as many.
+        voters: u32 = "3" .within(1, 7).live();
+        /// A shard that has grown above this is split in the middle; 0 is never.
+        split_bytes: Bytes = "0" .live();
+        /// Whether replicas are moved unasked until the nodes have about as much, as when one has joined.
+        balance: bool = "false" .live();
+    }
+
     /// Backups, and the archive of the log; `talus backup` takes, schedules and restores them. The same on
     /// all nodes, please.
     backup: Backup {

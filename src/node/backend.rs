@@ -17,6 +17,7 @@ use storage::SLOTS;
 
 use super::orders::{self, Order};
 use super::service::ask_digest;
+use super::shards::operator;
 use super::{backup, changes, data, guests, recovery, stats, verify};
 use crate::admin::alerts::{self, Finding};
 use crate::admin::backend::{
@@ -25,6 +26,7 @@ use crate::admin::backend::{
 use crate::admin::backup::{BackupView, Interval};
 use crate::admin::commands::{Batch, Replies};
 use crate::admin::refusal::Code;
+use crate::admin::shards::{Reshard, ShardsView};
 use crate::admin::stats::{Event, Stats};
 use crate::admin::{
     Action, AdminBackend, ClusterFacts, ClusterView, DigestView, Done, Preflight, Refusal,
@@ -89,10 +91,10 @@ pub(super) async fn report(server: &Arc<Server>, replica: &Arc<Replica>, digest_
         applied: status.applied,
         membership_index: status.membership_index,
         members: status.members.keys().copied().collect(),
-        keys: replica.key_count(),
+        keys: server.shards.load().stats().keys(),
         disk_bytes: replica.disk_bytes(),
         version: env!("CARGO_PKG_VERSION").into(),
-        busy: busy(server, replica),
+        busy: busy(server),
         warnings: super::events::warnings(&replica.consensus),
         requires_password: Some(server.requires_password()),
         level: feature_level(),
@@ -106,6 +108,7 @@ pub(super) async fn report(server: &Arc<Server>, replica: &Arc<Replica>, digest_
         ..Report::default()
     };
     report.warnings.extend(super::gate::warnings(server, status.node));
+    report.warnings.extend(operator::warning(&server.shards.load()));
     report.warnings.extend(server.backups.warnings(
         status.node,
         status.is_leader(),
@@ -132,9 +135,10 @@ fn load(server: &Server) -> Load {
 }
 
 /// What has kept this node busy for a while, with the time it took so far.
-fn busy(server: &Server, replica: &Replica) -> Vec<String> {
+fn busy(server: &Server) -> Vec<String> {
     const WORTH_MENTION: Duration = Duration::from_millis(100);
-    let shard = replica.consensus.tasks().into_iter().map(|(what, time)| (what.to_owned(), time));
+    let tasks = server.shards.load().replicas().into_iter().flat_map(|it| it.consensus.tasks());
+    let shard = tasks.map(|(what, time)| (what.to_owned(), time));
     let long = shard.chain(server.long.running()).filter(|(_, time)| *time >= WORTH_MENTION);
     long.map(|(what, time)| format!("{what} for {:.1} s", time.as_secs_f64())).collect()
 }
@@ -204,7 +208,7 @@ impl AdminBackend for Backend {
     fn snapshot(&self) -> Answer<'_, Done> {
         Box::pin(async move {
             let replica = self.server.replica.load_full();
-            let taken = replica.consensus.snapshot(SNAPSHOT_MAX).await;
+            let taken = self.server.shards.load_full().snapshot(SNAPSHOT_MAX).await;
             let index = taken.map_err(|error| Refusal::new(Code::Timeout, error.to_string()))?;
             let node = replica.identity.node;
             let message = format!("node {node} has a snapshot of log index {index}");
@@ -229,6 +233,20 @@ impl AdminBackend for Backend {
 
     fn recover(&self, confirmed: bool) -> Answer<'_, Done> {
         Box::pin(recovery::recover(&self.server, confirmed))
+    }
+
+    fn shards(&self) -> Answer<'_, ShardsView> {
+        Box::pin(async move {
+            stay(&self.server.replica.load())?;
+            Ok(operator::view(&self.server).await)
+        })
+    }
+
+    fn reshard(&self, asked: Reshard) -> Answer<'_, Done> {
+        Box::pin(async move {
+            stay(&self.server.replica.load())?;
+            operator::reshard(&self.server, asked).await
+        })
     }
 
     fn backups(&self) -> Answer<'_, BackupView> {
@@ -337,14 +355,21 @@ pub(super) async fn facts(server: &Arc<Server>) -> ClusterFacts {
         committed,
         level: replica.level(),
         commit_p99_us: commit_p99_us(server),
-        voter_sets: voter_sets(&status),
+        voter_sets: all_voter_sets(server, &status),
         warnings,
         members,
     }
 }
 
 pub(super) fn voter_sets(status: &Status) -> Vec<Vec<NodeId>> {
-    status.voter_sets.iter().map(|set| set.iter().copied().collect()).collect()
+    status.voter_sets.iter().map(|set| set.iter().copied().map(raft::node_of).collect()).collect()
+}
+
+/// Those of the system shard, then those of the others: the cluster is as safe as the weakest.
+fn all_voter_sets(server: &Server, status: &Status) -> Vec<Vec<NodeId>> {
+    let of_shards =
+        BTreeSet::from_iter(server.shards.load().map().rows.values().map(|row| row.voting_nodes()));
+    voter_sets(status).into_iter().chain(of_shards.into_iter().map(Vec::from_iter)).collect()
 }
 
 /// What the members say that somebody should look at.

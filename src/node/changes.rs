@@ -11,6 +11,7 @@ use raft::{MembershipError, Node, NodeId, Status};
 
 use super::backend::{facts, stay};
 use super::service::ask_leader;
+use super::shards::operator;
 use super::{drain, verify};
 use crate::admin::backend::NewMember;
 use crate::admin::{Action, Code, Done, Preflight, Refusal};
@@ -75,13 +76,39 @@ async fn make(server: &Arc<Server>, replica: &Replica, action: &Action) -> Resul
         Action::Transfer { to } => return Ok(consensus.transfer_leader(to).await?),
         Action::Promote { id, force } => consensus.promote(id, force).await?,
         Action::Demote { id, force } => consensus.demote(id, force).await?,
+        Action::Remove { id, force: false } if server.is_split() => {
+            remove_when_vacant(server, replica, id).await?
+        }
         Action::Remove { id, force } => consensus.remove(id, force).await?,
+        Action::Replace { id, with, force: false } if server.is_split() => {
+            if !consensus.status().voters.contains(&with) {
+                consensus.promote(with, false).await?;
+            }
+            remove_when_vacant(server, replica, id).await?;
+        }
         Action::Replace { id, with, force } => consensus.replace(id, with, force).await?,
         Action::Drain { id, force } => drain::begin(server, id, force).await?,
-        Action::Undrain { id } => drain::set(server, id, false).await?,
+        Action::Undrain { id } => {
+            if server.is_split() {
+                operator::keep(server, id).await?;
+            }
+            drain::set(server, id, false).await?;
+        }
         Action::Rebuild { id } => verify::rebuild(server, id).await?,
     }
     Ok(action.member().unwrap_or_default())
+}
+
+/// Its replicas go first, unless the system shard could not do without it.
+async fn remove_when_vacant(server: &Server, replica: &Replica, id: NodeId) -> Result<(), Refusal> {
+    let (consensus, status) = (&replica.consensus, replica.consensus.status());
+    if status.voters.contains(&id) {
+        consensus.check_votes(Some(id), None).await?;
+    }
+    if status.members.contains_key(&id) {
+        operator::vacate(server, id).await?;
+    }
+    Ok(consensus.remove(id, false).await?)
 }
 
 /// What an action would do at this node, which must lead.

@@ -57,13 +57,14 @@ pub(super) fn release_reserve_if_needed(config: &Config, is_awaited: bool) -> Op
 }
 
 fn measure(server: &Server) {
-    let (replica, config) = (server.replica.load(), server.config.config());
-    let store = replica.current.load();
-    let is_stuck = store.awaits_room() || replica.wal.awaits_room();
+    let (shards, config) = (server.shards.load(), server.config.config());
+    let (replica, replicas) = (&shards.system, shards.replicas());
+    let is_stuck =
+        replicas.iter().any(|it| it.current.load().awaits_room()) || replica.wal.awaits_room();
     let Some(disk) = release_reserve_if_needed(&config, is_stuck) else { return };
     let dir = Path::new(&config.node.data_dir);
     let min = config.storage.disk_free_min.of(Bytes(disk.bytes)).0;
-    let (stats, before) = (store.stats(), replica.consensus.room());
+    let (stats, before) = (shards.stats(), replica.consensus.room());
     let (reserve, bytes) = (dir.join(RESERVE), config.storage.disk_reserve_bytes.0);
     let held = reserve.metadata().map_or(0, |file| file.len());
     // The data does not grow into the reserve, nor again before there is clearly room.
@@ -74,7 +75,7 @@ fn measure(server: &Server) {
     let room =
         if is_stuck { Room::Exhausted } else { room(disk.free_bytes, &stats, wanted, needed) };
     replica.consensus.set_room(room, disk.free_bytes);
-    store.limit_compactions(disk.free_bytes, &stats);
+    replicas.iter().for_each(|it| it.current.load().limit_compactions(disk.free_bytes, &stats));
     if room != before {
         crate::server::update_restrictions(server);
     }
@@ -110,22 +111,29 @@ async fn compact(server: Arc<Server>) {
     let (mut changes_seen, mut keys_max, mut rested) = (None, 0, now());
     loop {
         sleep(PAUSE).await;
-        let replica = server.replica.load_full();
-        let (store, keys) = (replica.current.load_full(), replica.key_count());
+        let shards = server.shards.load_full();
+        let (replica, stats) = (&shards.system, shards.stats());
+        let (stores, keys) = (
+            Vec::from_iter(shards.replicas().iter().map(|it| it.current.load_full())),
+            stats.keys(),
+        );
         keys_max = keys.max(keys_max);
         if replica.consensus.room() == Room::Enough {
             continue;
         }
         // No commit may come that would notice a fault in the background.
-        store.check().unwrap_or_else(|fault| crate::fault::fatal(&fault));
+        stores
+            .iter()
+            .try_for_each(|store| store.check())
+            .unwrap_or_else(|fault| crate::fault::fatal(&fault));
         // While the data may not grow, nearly every change deletes something.
         let changes = Some(server.telemetry.counters.keyspace_changes.get());
         let has_shrunk = replica.consensus.lacks_room() && changes != changes_seen;
-        if store.stats().is_compacting {
+        if stats.is_compacting {
             rested = now() + REST;
         } else if keys < keys_max - keys_max / 10 || (has_shrunk && now() >= rested) {
             (changes_seen, keys_max, rested) = (changes, keys, now() + REST);
-            store.compact_soon();
+            stores.iter().for_each(|store| store.compact_soon());
         }
     }
 }
@@ -134,15 +142,16 @@ async fn compact(server: Arc<Server>) {
 async fn hand_over(server: Arc<Server>) {
     loop {
         sleep(PAUSE).await;
-        let consensus = server.replica.load().consensus.clone();
-        let is_enough = |room| room == Room::Enough;
-        if !is_enough(consensus.room())
-            && consensus.status().is_leader()
-            && consensus.has_majority_with(is_enough)
-            && let Some(roomy) = consensus.successor()
-            && let Err(error) = consensus.transfer_leader(Some(roomy)).await
-        {
-            tracing::warn!(%error, "this node leads on, although its disk is full");
+        for replica in server.shards.load_full().replicas() {
+            let (consensus, is_enough) = (&replica.consensus, |room| room == Room::Enough);
+            if !is_enough(consensus.room())
+                && consensus.status().is_leader()
+                && consensus.has_majority_with(is_enough)
+                && let Some(roomy) = consensus.successor()
+                && let Err(error) = consensus.transfer_leader(Some(roomy)).await
+            {
+                tracing::warn!(%error, "this node leads on, although its disk is full");
+            }
         }
     }
 }
@@ -151,9 +160,11 @@ async fn hand_over(server: Arc<Server>) {
 async fn resign(server: Arc<Server>) {
     loop {
         sleep(PAUSE).await;
-        let replica = server.replica.load_full();
-        if replica.wal.awaits_room() {
-            replica.consensus.resign_for_room().await;
+        let shards = server.shards.load_full();
+        if shards.system.wal.awaits_room() {
+            let replicas = shards.replicas();
+            futures::future::join_all(replicas.iter().map(|it| it.consensus.resign_for_room()))
+                .await;
         }
     }
 }

@@ -63,7 +63,12 @@ async fn await_hand_over(server: &Server, id: NodeId) -> Result<(), Refusal> {
             it if !it.is_leader() => {
                 return Err(MembershipError::NotLeader { leader: it.leader }.into());
             }
-            it if it.node != id && consensus.priority_of(id) == 0 => return Ok(()),
+            it if it.node != id
+                && consensus.priority_of(id) == 0
+                && consensus.leaderships_of(id) == 0 =>
+            {
+                return Ok(());
+            }
             _ => sleep(PERIOD).await,
         }
     }

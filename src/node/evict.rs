@@ -14,12 +14,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use resp::Reply;
-use storage::{Header, Store, Usage, View};
+use storage::{Header, SLOTS, Store, Usage, View, slot_of_cursor};
 
 use crate::commands::DATABASES;
 use crate::config::Config;
 use crate::config::value::EvictionPolicy as Policy;
-use crate::server::Server;
+use crate::server::{Replica, Server};
 
 /// So many keys are looked at in a round.
 const SAMPLE_KEYS: u64 = 4000;
@@ -28,8 +28,8 @@ const CHOICE: usize = 5;
 /// A request ends when its keys have so many bytes: that fits any log entry.
 const NAME_BYTES_MAX: usize = 512 << 10;
 
-/// Where the scan of each database goes on.
-pub(super) type Cursors = BTreeMap<u32, u64>;
+/// Where the scan of each database goes on, by the first slot of its shard.
+pub(super) type Cursors = BTreeMap<(u16, u32), u64>;
 
 struct Candidate {
     db: u32,
@@ -43,34 +43,49 @@ pub(super) async fn run(server: Arc<Server>) {
     let mut cursors = Cursors::new();
     loop {
         tokio::time::sleep(server.config.config().storage.sweep_interval_ms.duration()).await;
-        let keys_max = |it: &Config| Some(it.storage.evict_above_keys).filter(|keys| *keys > 0);
-        evict_down_to(&server, &mut cursors, keys_max).await;
+        if server.config.now().storage.evict_above_keys == 0 {
+            continue;
+        }
+        for replica in server.shards.load_full().replicas() {
+            // Each shard has its part of the limit, by its slots.
+            let slots = replica.current.load().slots().len() as u128;
+            let part = |keys: u64| (u128::from(keys) * slots).div_ceil(SLOTS.into()) as u64;
+            let keys_max =
+                |it: &Config| Some(it.storage.evict_above_keys).filter(|keys| *keys > 0).map(part);
+            evict_down_to(&server, &replica, &mut cursors, keys_max).await;
+        }
     }
 }
 
 /// Evicts while there are more keys than the settings allow, which may change meanwhile.
 pub(super) async fn evict_down_to(
     server: &Server,
+    replica: &Replica,
     cursors: &mut Cursors,
     keys_max: impl Fn(&Config) -> Option<u64>,
 ) {
     while let Some(keys_max) = keys_max(&server.config.config())
-        && let Some(evicted @ 1..) = round(server, cursors, keys_max).await
+        && let Some(evicted @ 1..) = round(server, replica, cursors, keys_max).await
     {
         server.telemetry.counters.evicted_keys.add(evicted);
     }
 }
 
 /// How many keys were evicted, if any were to be.
-async fn round(server: &Server, cursors: &mut Cursors, keys_max: u64) -> Option<u64> {
-    let replica = server.replica.load_full();
+async fn round(
+    server: &Server,
+    replica: &Replica,
+    cursors: &mut Cursors,
+    keys_max: u64,
+) -> Option<u64> {
     let policy = server.config.now().storage.eviction_policy;
-    let is_on = policy != Policy::Never && !server.pause.holds(true);
+    let is_on =
+        policy != Policy::Never && !server.pause.holds(true) && replica.current.load().is_settled();
     if !(is_on && replica.consensus.status().is_leader() && replica.key_count() > keys_max) {
         return None;
     }
     let (store, now, from) =
-        (replica.current.load_full(), replica.router.now_ms(), cursors.clone());
+        (replica.current.load_full(), replica.packer.now_ms(), cursors.clone());
     let sampled = tokio::task::spawn_blocking(move || sample(&store, now, from)).await.ok()?;
     let (candidates, next) = sampled.unwrap_or_else(|fault| crate::fault::fatal(&fault));
     *cursors = next;
@@ -96,7 +111,11 @@ fn sample(
     let mut found = Vec::new();
     for view in views().filter(|view| view.key_count() > 0) {
         let share = (SAMPLE_KEYS.min(all) * view.key_count()).div_ceil(all);
-        found.extend(next_keys(&view, cursors.entry(view.db()).or_default(), share as usize)?);
+        found.extend(next_keys(
+            &view,
+            cursors.entry((view.slots().start, view.db())).or_default(),
+            share as usize,
+        )?);
     }
     Ok((found, cursors))
 }
@@ -110,6 +129,9 @@ fn next_keys(view: &View<'_>, cursor: &mut u64, count: usize) -> storage::Result
             let (key, usage) = (Bytes::copy_from_slice(key), view.usage(key));
             found.push(Candidate { db: view.db(), key, header: *header, usage });
         })?;
+        if slot_of_cursor(*cursor) >= view.slots().end {
+            *cursor = 0;
+        }
         if from == 0 || *cursor != 0 || found.len() >= count {
             return Ok(found);
         }

@@ -207,6 +207,10 @@ async fn propose(replica: &Replica, step: Follow) -> Result<(), Refusal> {
 }
 
 async fn start(replica: &Replica, source: &Source) -> Result<String, Refusal> {
+    if replica.current.load().is_split() {
+        let refusal = Refusal::new(Code::Conflict, "a cluster with shards follows no source");
+        return Err(refusal.help("migrate into a new cluster, and split that afterwards"));
+    }
     if replica.level() < MIGRATION_LEVEL {
         let refusal =
             Refusal::new(Code::Conflict, format!("it needs feature level {MIGRATION_LEVEL}"));

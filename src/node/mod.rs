@@ -4,7 +4,8 @@
 //! DataDir → Life (identity) → Wal ┐
 //!                        Keyspace ┴→ Consensus → Router ─→ Replica ←─ Server ← connections
 //! ```
-//! REPLICAOF replaces the life and with it the replica; connections and ports stay.
+//! That is the system shard; `shards` adds the others. REPLICAOF replaces the life and with it all replicas;
+//! connections and ports stay.
 
 mod backend;
 mod backup;
@@ -29,6 +30,7 @@ mod recovery;
 mod removal;
 mod row_price;
 mod service;
+mod shards;
 mod stats;
 mod status;
 mod supervisor;
@@ -54,6 +56,7 @@ use crate::telemetry::{self, Metrics, logging};
 use crate::tls::Tls;
 
 use parts::Parts;
+pub use shards::{Change, change_of_members, is_removed};
 
 /// Runs a node until it is told to stop; in a copy of its data directory only if it is told that the
 /// original is gone.
@@ -131,10 +134,10 @@ async fn serve(live: Live, original_is_gone: bool) -> Result<(), Failure> {
         life = parts.life(original_is_gone, advertised) => life?,
         _ = signals.stop.asked() => return Ok(()),
     };
-    let replica = parts.open_life(life, original_is_gone).await?;
+    let shards = parts.open_life(life, original_is_gone).await?;
     let (threads, observers) = (parts.threads.clone(), Arc::clone(&parts.observers));
     let server =
-        Server::new(live.clone(), tls, telemetry, replica, observers, threads, control.clone());
+        Server::new(live.clone(), tls, telemetry, shards, observers, threads, control.clone());
     let server = Arc::new(server);
     disk::start(&server);
     backup::start(&server, backup_location);
@@ -159,6 +162,7 @@ async fn serve(live: Live, original_is_gone: bool) -> Result<(), Failure> {
 
 /// What runs beside the clients for as long as the node does.
 fn start_tasks(server: &Arc<Server>) {
+    shards::start(server);
     tokio::spawn(Arc::clone(&server.tls).watch());
     tokio::spawn(server::publish_events(Arc::clone(server)));
     tokio::spawn(server::watch_waiters(Arc::clone(server)));

@@ -39,7 +39,15 @@ pub(super) enum Order {
     /// To the leader: compare the replicas.
     Verify { slots: Range<u16> },
     /// Say the digest of these slots at a log index; null until it is computed.
-    Digest { index: u64, slots: Range<u16> },
+    Digest {
+        index: u64,
+        slots: Range<u16>,
+        /// The first slot of the shard, unless it is the system shard.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        shard: Option<u16>,
+    },
+    /// To the leader of the shard that begins at a slot: compare its replicas, and perhaps act on that.
+    Compare { shard: u16, slots: Range<u16>, condemns: bool },
     /// Serve nobody any more: a majority has other data in this place.
     Condemn { place: String },
     /// Drop that data, and join the cluster behind this address again.
@@ -71,7 +79,7 @@ impl Order {
             Self::ScheduleBackups { .. } => 45,
             Self::Preflight { .. } | Self::Condemn { .. } => 30,
             Self::Rejoin { .. } => 45,
-            Self::Verify { .. } => verify::DIGEST_MAX.as_secs(),
+            Self::Verify { .. } | Self::Compare { .. } => verify::DIGEST_MAX.as_secs(),
         })
     }
 }
@@ -148,8 +156,11 @@ fn carry_out(server: &Arc<Server>, order: Order) -> BoxFuture<'_, Result<Value, 
                 replica.set_drained(drained);
             }
             Order::Verify { slots } => return Ok(json!(verify::on_demand(server, slots).await?)),
-            Order::Digest { index, slots } => {
-                let digest = replica.digest(index, slots).await;
+            Order::Compare { shard, slots, condemns } => {
+                return Ok(json!(verify::of_shard(server, shard, slots, condemns).await?));
+            }
+            Order::Digest { index, slots, shard } => {
+                let digest = verify::replica_of(server, shard)?.digest(index, slots).await;
                 return digest.map(Value::from).map_err(|why| Refusal::new(Code::Conflict, why));
             }
             Order::Backup { task } => return Ok(json!(backup::job::begin(server, task)?)),
@@ -190,7 +201,7 @@ pub(super) async fn take_out(
         if let Some(barred) = Barred::by_marks(&replica.marked()) {
             server.bar(&replica, barred);
         }
-        super::status::hand_over(&replica).await;
+        super::status::hand_over(&server).await;
         server.control.ask(Request::HeedMarks).await.map_err(not_done)
     });
     taken.await.map_err(|error| Refusal::new(Code::Fault, error.to_string()))?

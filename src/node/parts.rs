@@ -2,6 +2,7 @@
 
 mod founding;
 mod marks;
+mod settings;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,10 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft::log::{Wal, WalOptions};
-use raft::{
-    ClusterId, Consensus, ConsensusService, Node, OnStage, Peers, Setup, ShardId, Speakers, Stage,
-    Status,
-};
+use raft::{ClusterId, Consensus, ConsensusService, Node, Peers, Setup, ShardId, Speakers, Status};
 use resp::ReplyError;
 use storage::Shared;
 use tokio::net::TcpListener;
@@ -20,22 +18,21 @@ use tokio::runtime::{Handle, Runtime};
 use tokio::sync::watch;
 
 use super::join::{self, Joiner};
+use super::shards::Host;
 use super::{data_failure, supervisor, unattended};
 use crate::cli::Failure;
-use crate::clock::{LogClock, wall_clock_ms};
+use crate::clock::wall_clock_ms;
 use crate::config::{Config, Live};
-use crate::identity::{DataDir, Identity, Life, Marks};
-use crate::keyspace::{Home, Keyspace, Observer};
+use crate::identity::{DataDir, Identity, Life, Marks, Roster};
+use crate::keyspace::{Current, Home, Keyspace, Observer};
 use crate::members::Caller;
-use crate::router::{Broadcast, PackerLimits, Router, RouterContext, RouterLimits};
-use crate::server::{Observers, Pause, Replica, Server};
+use crate::router::{Broadcast, Router, RouterContext};
+use crate::server::{Observers, Pause, Replica, Server, Shards};
 use crate::telemetry::Metrics;
-use crate::telemetry::spikes::Event;
 use crate::threads::Threads;
 use crate::tls::Tls;
-
-/// The one shard there is.
-const SHARD: ShardId = ShardId(0);
+pub(super) use settings::{Packers, store_options};
+use settings::{on_stage, raft_options, router_limits, wal_options};
 
 /// The parts of a node that outlive a change of cluster.
 pub(super) struct Parts {
@@ -53,6 +50,8 @@ pub(super) struct Parts {
     pub(super) threads: Threads,
     pub(super) observers: Arc<Observers>,
     pause: Arc<Pause>,
+    /// That of the life in use.
+    host: parking_lot::Mutex<Option<Arc<Host>>>,
 }
 
 impl Drop for Parts {
@@ -91,6 +90,7 @@ impl Parts {
             .with_usage_of(live.config().storage.usage_keys as usize, wall_clock_ms());
         Ok(Self {
             pause: Arc::default(),
+            host: Default::default(),
             observers: Arc::new(Observers::new(live.clone(), Arc::clone(&telemetry))),
             live,
             tls,
@@ -119,15 +119,20 @@ impl Parts {
     }
 
     /// Opens what [`Self::life`] has found.
-    pub async fn open_life(&self, life: Life, original_is_gone: bool) -> Result<Replica, Failure> {
+    pub async fn open_life(
+        &self,
+        life: Life,
+        original_is_gone: bool,
+    ) -> Result<Arc<Shards>, Failure> {
         self.data.remove_seed().map_err(data_failure)?;
-        let replica = self.open(life).await.map_err(Failure::new)?;
-        self.heed_marks(&replica).await;
+        let shards = self.open(life).await.map_err(Failure::new)?;
+        let replica = &shards.system;
+        self.heed_marks(replica).await;
         if original_is_gone {
             let (node, dir) = (replica.identity.node, self.data.path().display());
             tracing::warn!(node, %dir, "the node lives here now; leave out --original-is-gone");
         }
-        Ok(replica)
+        Ok(shards)
     }
 
     /// A life goes on, unless the node is told to join another cluster than its own.
@@ -191,7 +196,7 @@ impl Parts {
         Node { resp: names.resp, rpc: names.rpc, http: names.http, replica, reserved: false }
     }
 
-    async fn open(&self, mut life: Life) -> Result<Replica, String> {
+    async fn open(&self, mut life: Life) -> Result<Arc<Shards>, String> {
         let config = self.live.config();
         let parts = open_files(
             life.clone(),
@@ -199,27 +204,28 @@ impl Parts {
             self.shared.clone(),
             Arc::clone(&self.telemetry),
         );
-        let (wal, keyspace) = parts.await?;
+        let (wal, keyspace, roster) = parts.await?;
         // Before it can vote.
         life.count_start(wal.id(), wall_clock_ms() * 1000).map_err(|e| e.to_string())?;
         let (peers, starts) = (life.peers_file(), life.identity.starts.clone());
         let speakers = Speakers::open(&peers, starts);
         let speakers = speakers.map_err(|error| format!("{}: {error}", peers.display()))?;
         let current = keyspace.current();
+        self.observers.begin_life();
         // An empty store has no users: anybody could read that password here, or MONITOR the cluster.
         let lacks_users =
             !config.node.peer_password.is_empty() && current.load().applied().is_none();
         let expecting = lacks_users.then(|| self.observers.expect_users());
         let consensus = Consensus::open(Setup {
             cluster: life.identity.cluster(),
-            shard: SHARD,
+            shard: ShardId::SYSTEM,
             node: life.identity.node,
             addresses: self.own_node(false),
             clock: Arc::new(wall_clock_ms),
             speakers,
             dir: life.shard_dir(),
             machine: keyspace.observed_by(self.observers.clone()),
-            log: wal.shard(SHARD, None),
+            log: wal.shard(ShardId::SYSTEM, None),
             peers: self.peers.clone(),
             options: raft_options(&config),
             on_fault: Arc::new(|error| crate::fault::fatal(&error)),
@@ -230,15 +236,75 @@ impl Parts {
         self.found(&life, &consensus).await?;
         tokio::spawn(hold_until_joined(expecting, consensus.watch()));
         self.service.register(consensus.clone());
-        let context = self.context(&life, LogClock::of(consensus.clone(), Arc::clone(&current)));
+        self.host(self.shards(life, &consensus, current, wal), roster).await
+    }
+
+    /// The system shard, with the ways to its leader and to the other nodes.
+    fn shards(
+        &self,
+        life: Life,
+        consensus: &Consensus<Keyspace>,
+        current: Current,
+        wal: Wal,
+    ) -> Shards {
+        let context = RouterContext {
+            cluster: Bytes::copy_from_slice(&life.identity.cluster().0),
+            shard: ShardId::SYSTEM,
+            node: life.identity.node,
+            incarnation: life.identity.starts.last(),
+            threads: self.threads.clone(),
+            nodes: consensus.watch(),
+        };
         self.observers.set_origin(context.node, context.incarnation);
-        let (members, telemetry) = (consensus.watch(), Arc::clone(&self.telemetry));
+        let (config, peers, telemetry) =
+            (self.live.config(), self.peers.clone(), Arc::clone(&self.telemetry));
         let bytes_max = config.limits.messages_bytes_max.as_usize();
-        let broadcast =
-            Broadcast::start(context.clone(), &self.peers, members, telemetry, bytes_max);
-        let router = self.router(context, &config, &consensus);
-        let (peers, pause) = (self.peers.clone(), Arc::clone(&self.pause));
-        Ok(Replica::new(life, consensus, current, router, broadcast, peers, wal).paused_by(pause))
+        let broadcast = Broadcast::start(
+            context.clone(),
+            &peers,
+            consensus.watch(),
+            Arc::clone(&telemetry),
+            bytes_max,
+        );
+        let limits = router_limits(&config);
+        let routers = move |shard| {
+            Router::new(
+                RouterContext { shard, ..context.clone() },
+                peers.clone(),
+                Arc::clone(&telemetry),
+                limits,
+            )
+        };
+        let (router, packer) = (routers(ShardId::SYSTEM), self.packers().of(consensus, &current));
+        router.attach(packer.clone());
+        let system =
+            Replica::new(life, packer, current, router, broadcast, self.peers.clone(), wal);
+        Shards::new(
+            Arc::new(system.paused_by(Arc::clone(&self.pause))),
+            Box::new(routers),
+            Arc::clone(&self.observers),
+        )
+    }
+
+    /// Runs the replicas of the other shards.
+    async fn host(&self, shards: Shards, roster: Arc<Roster>) -> Result<Arc<Shards>, String> {
+        let host = Arc::new(Host {
+            shards: Arc::new(shards),
+            roster,
+            service: self.service.clone(),
+            packers: self.packers(),
+            shared: self.shared.clone(),
+            live: self.live.clone(),
+            is_stopping: Default::default(),
+            task: Default::default(),
+        });
+        host.start().await?;
+        *self.host.lock() = Some(Arc::clone(&host));
+        Ok(Arc::clone(&host.shards))
+    }
+
+    fn packers(&self) -> Packers {
+        Packers::new(&self.live.config(), Arc::clone(&self.telemetry), self.threads.clone())
     }
 
     /// Node 1 of a fresh cluster is its first voter.
@@ -255,40 +321,6 @@ impl Parts {
             Err(error) => return Err(error.to_string()),
         }
         Ok(())
-    }
-
-    fn context(&self, life: &Life, clock: LogClock) -> RouterContext {
-        RouterContext {
-            cluster: Bytes::copy_from_slice(&life.identity.cluster().0),
-            shard: SHARD,
-            node: life.identity.node,
-            incarnation: life.identity.starts.last(),
-            threads: self.threads.clone(),
-            clock,
-        }
-    }
-
-    fn router(
-        &self,
-        context: RouterContext,
-        config: &Config,
-        consensus: &Consensus<Keyspace>,
-    ) -> Router {
-        let waiting_bytes_max = config.limits.pending_bytes_max.0 as usize;
-        let limits = RouterLimits {
-            waiting_bytes_max,
-            batch_bytes_max: config.raft.batch_bytes_max.0 as usize,
-            batches_in_flight_max: config.raft.inflight_batches_max as usize,
-            timeout: config.raft.write_timeout_ms.duration(),
-        };
-        let packer = PackerLimits {
-            entry_bytes_max: config.raft.batch_bytes_max.0 as usize,
-            entries_in_flight_max: config.raft.inflight_entries_max as usize,
-            waiting_bytes_max,
-            request_steps_max: config.limits.request_steps_max,
-        };
-        let telemetry = Arc::clone(&self.telemetry);
-        Router::start(context, consensus.clone(), self.peers.clone(), telemetry, limits, packer)
     }
 
     /// Answers the other nodes from now on.
@@ -351,6 +383,7 @@ impl Parts {
     pub async fn detach(&self, server: &Arc<Server>) -> Result<(), ReplyError> {
         let old = server.replica.load_full();
         let me = old.identity.node;
+        server.check_unsplit("REPLICAOF NO ONE")?;
         if !old.is_removed() {
             if old.consensus.status().voters.contains(&me) {
                 return Err(refused("this node is a voter; demote it first, it holds up a quorum"));
@@ -383,7 +416,10 @@ impl Parts {
             Err(reason) => Err(reason),
         };
         match opened {
-            Ok(replica) => server.replica.store(Arc::new(replica)),
+            Ok(shards) => {
+                server.replica.store(Arc::clone(&shards.system));
+                server.shards.store(shards);
+            }
             // The old life is closed and there is no new one: nothing can be served. The next
             // start finds the one that CURRENT names.
             Err(reason) => crate::fault::fatal(&reason),
@@ -395,7 +431,11 @@ impl Parts {
 
     /// Ends a replica's part in its cluster; its files can be moved then.
     pub async fn close(&self, replica: &Replica) {
-        self.service.unregister(SHARD);
+        let host = self.host.lock().take();
+        if let Some(host) = host {
+            host.stop().await;
+        }
+        self.service.unregister(ShardId::SYSTEM);
         let ended = tokio::time::timeout(CLOSE_MAX, replica.consensus.shutdown());
         // Consensus waits for the log, and one that waits for room gives up only when it is closed.
         let _ = futures::join!(ended, async {
@@ -450,6 +490,9 @@ fn refuse_to_follow(replica: &Replica) -> Result<(), ReplyError> {
     if status.members.len() > 1 {
         return Err(refused("this node is a member of a cluster; remove it there first"));
     }
+    if replica.current.load().is_split() {
+        return Err(crate::commands::needs_one_shard("REPLICAOF"));
+    }
     if replica.key_count() > 0 {
         return Err(refused("this node has data of its own; FLUSHALL first to drop it"));
     }
@@ -461,86 +504,24 @@ async fn open_files(
     config: Arc<Config>,
     shared: Shared,
     telemetry: Arc<Metrics>,
-) -> Result<(Wal, Keyspace), String> {
+) -> Result<(Wal, Keyspace, Arc<Roster>), String> {
     let opened = tokio::task::spawn_blocking(move || {
         let (logs, data) = (life.log_dir(), life.shard_dir());
         let options = WalOptions { id: life.identity.log, ..wal_options(&config, telemetry) };
-        let (wal, _) = Wal::open(&logs, options)
+        let (wal, found) = Wal::open(&logs, options)
             .map_err(|error| format!("the log in {}: {error}", logs.display()))?;
+        let roster = Roster::open(life.dir())
+            .map_err(|error| format!("the shards in {}: {error}", life.dir().display()))?;
+        let listed = Vec::from_iter(
+            roster.running().into_iter().map(|(shard, it)| Roster::log_of(shard, it.member)),
+        );
+        let mut removed =
+            found.into_keys().filter(|log| *log != ShardId::SYSTEM && !listed.contains(log));
+        removed.try_for_each(|log| wal.forget(log)).map_err(|error| error.to_string())?;
         let home = Home::new(data.clone(), store_options(&config), shared);
         let keyspace = Keyspace::open(home)
             .map_err(|error| format!("the data in {}: {error}", data.display()))?;
-        Ok((wal, keyspace))
+        Ok((wal, keyspace.listed_in(Arc::clone(&roster), life.identity.node), roster))
     });
     opened.await.map_err(|error| error.to_string())?
-}
-
-fn wal_options(config: &Config, telemetry: Arc<Metrics>) -> WalOptions {
-    WalOptions {
-        on_sync: Arc::new(move |took| {
-            telemetry.write.fsync.record(took);
-            telemetry.spikes.note(Event::Fsync, took);
-        }),
-        segment_bytes: config.raft.log_segment_bytes.0,
-        cache_bytes: config.raft.log_cache_bytes.0 as usize,
-        pending_bytes: config.limits.pending_bytes_max.0,
-        ..WalOptions::default()
-    }
-}
-
-fn on_stage(telemetry: &Arc<Metrics>) -> OnStage {
-    let telemetry = Arc::clone(telemetry);
-    Arc::new(move |stage, took| {
-        let (stages, counters) = (&telemetry.write, &telemetry.counters);
-        match stage {
-            Stage::Append => stages.append.record(took),
-            Stage::Replicate => {
-                stages.replicate.record(took);
-                telemetry.spikes.note(Event::Replicate, took);
-            }
-            Stage::Apply => {
-                stages.apply.record(took);
-                telemetry.spikes.note(Event::Apply, took);
-            }
-            Stage::Reply => stages.reply.record(took),
-            Stage::SnapshotTaken => counters.snapshots_taken.increment(),
-            Stage::SnapshotOffered => counters.sync_partial_err.increment(),
-            Stage::SnapshotSent => counters.sync_full.increment(),
-            Stage::SnapshotReceived => counters.snapshots_received.increment(),
-            Stage::LogTakenUp => counters.sync_partial_ok.increment(),
-            Stage::Sent(bytes) => counters.replication_output_bytes.add(bytes as u64),
-            Stage::Received(bytes) => counters.replication_input_bytes.add(bytes as u64),
-        }
-    })
-}
-
-fn store_options(config: &Config) -> storage::Options {
-    let storage = &config.storage;
-    storage::Options {
-        drain_after: storage.drain_after_ms.duration(),
-        memtable_bytes: storage.memtable_bytes.0 as usize,
-        inline_bytes_max: storage.inline_bytes_max.0 as usize,
-        ..storage::Options::default()
-    }
-}
-
-fn raft_options(config: &Config) -> raft::Options {
-    let raft = &config.raft;
-    raft::Options {
-        heartbeat_ms: raft.heartbeat_ms.0,
-        election_min_ms: raft.election_timeout_min_ms.0,
-        election_max_ms: raft.election_timeout_max_ms.0,
-        command_bytes_max: raft.entry_bytes_max.0 as usize,
-        snapshot_log_bytes: raft.snapshot_log_bytes.0,
-        snapshot_interval: raft.snapshot_interval_s.duration(),
-        snapshot_bytes_per_second: Some(raft.snapshot_bytes_per_s.0).filter(|rate| *rate > 0),
-        log_bytes_kept: raft.log_keep_bytes.0,
-        reads_max: raft.reads_max as usize,
-        catch_up_entries: raft.catch_up_entries_max,
-        catch_up_timeout: raft.catch_up_timeout_ms.duration(),
-        change_timeout: raft.change_timeout_ms.duration(),
-        transfer_timeout: raft.transfer_timeout_ms.duration(),
-        read_timeout: raft.read_timeout_ms.duration(),
-        ..raft::Options::default()
-    }
 }

@@ -1,30 +1,91 @@
-//! Keeps consensus to `node.priority`, or to 0 while the node is drained, and hands leadership over at 0.
+//! Keeps consensus to `node.priority`, or to 0 while the node is drained, and hands leadership over at 0. Lets shards rest,
+//! and spreads their leaders over the nodes.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::server::Server;
+use raft::{Consensus, NodeId, Room, ShardId, node_of};
+
+use crate::keyspace::Keyspace;
+use crate::server::shards::Jobs;
+use crate::server::{Server, Shards};
 
 /// Between two looks at it.
 const PERIOD: Duration = Duration::from_millis(100);
 /// After a transfer that has failed.
 const PAUSE: Duration = Duration::from_secs(1);
+/// Leaders are spread once in so many rounds: by then all nodes have heard of the last time.
+const SPREAD_ROUNDS: usize = 20;
 
 /// Looks after it for as long as the node runs.
 pub(super) async fn run(server: Arc<Server>) {
-    loop {
-        let consensus = server.replica.load().consensus.clone();
-        let is_drained = server.replica.load().is_drained();
-        let priority = if is_drained { 0 } else { server.config.now().node.priority };
-        consensus.stand_by(priority).await;
-        if priority == 0
-            && consensus.status().is_leader()
-            && let Some(successor) = consensus.successor()
-            && let Err(error) = consensus.transfer_leader(Some(successor)).await
-        {
-            tracing::warn!(%error, "this node leads on, although its priority is 0");
-            tokio::time::sleep(PAUSE).await;
+    let (mut standing, mut handing) = (Jobs::default(), Jobs::default());
+    for round in 0.. {
+        let shards = server.shards.load_full();
+        let priority =
+            if shards.system.is_drained() { 0 } else { server.config.now().node.priority };
+        for replica in shards.replicas() {
+            let (consensus, shard) = (&replica.consensus, replica.consensus.shard());
+            if shard == ShardId::SYSTEM || !consensus.rest() || (priority == 0 && replica.leads()) {
+                standing.start(shard, stand_by(consensus.clone(), priority));
+            }
+        }
+        if round % SPREAD_ROUNDS == 0 {
+            for (consensus, to) in surplus(&shards) {
+                // One that is not fit now is passed over until the next time.
+                handing.start(consensus.shard(), async move {
+                    _ = consensus.transfer_leader(Some(to)).await
+                });
+            }
         }
         tokio::time::sleep(PERIOD).await;
     }
+}
+
+async fn stand_by(consensus: Consensus<Keyspace>, priority: u32) {
+    consensus.stand_by(priority).await;
+    if priority == 0
+        && consensus.status().is_leader()
+        && let Some(successor) = consensus.successor()
+        && let Err(error) = consensus.transfer_leader(Some(successor)).await
+    {
+        tracing::warn!(%error, "this node leads on, although its priority is 0");
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+/// Shards that this node leads, each with a voter whose node leads at least two less. Others count as well, so it gives away
+/// only half of the difference.
+fn surplus(shards: &Shards) -> Vec<(Consensus<Keyspace>, NodeId)> {
+    let (system, map) = (&shards.system.consensus, shards.map());
+    let (mut counts, mut surplus) = (BTreeMap::new(), Vec::new());
+    let mut own = system.leaderships_of(system.node());
+    let is_busy =
+        |first| map.plan.moving.is_some_and(|it| it.shard == first) || !map.plan.splits.is_empty();
+    let replicas = shards
+        .routes()
+        .iter()
+        .filter(|it| !is_busy(it.first()))
+        .filter_map(|it| it.replica())
+        .collect::<Vec<_>>();
+    for consensus in replicas.iter().filter(|it| it.leads()).map(|it| &it.consensus) {
+        let is_willing = |id: &NodeId| {
+            consensus.is_present(*id)
+                && consensus.priority_of(*id) != 0
+                && !map.plan.leaving.contains(&node_of(*id))
+        };
+        let count =
+            |id: NodeId| system.leaderships_of(id) + 2 * counts.get(&node_of(id)).unwrap_or(&0);
+        let willing =
+            consensus.voters_with(|room| room == Room::Enough).into_iter().filter(is_willing);
+        if let Some(to) = willing.filter(|id| *id != consensus.node()).min_by_key(|id| count(*id))
+            && count(to) + 2 <= own
+        {
+            *counts.entry(node_of(to)).or_insert(0) += 1;
+            own -= 1;
+            surplus.push((consensus.clone(), to));
+        }
+    }
+    surplus
 }

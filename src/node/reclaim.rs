@@ -10,7 +10,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use storage::Stats;
 use tokio::time::sleep;
 
 use super::evict::{Cursors, evict_down_to};
@@ -29,10 +28,11 @@ pub(super) async fn run(server: Arc<Server>) {
         sleep(PERIOD).await;
         let config = server.config.config();
         let max = config.storage.data_bytes_max.0;
-        if max == 0 || server.pause.holds(true) || stats(&server).data_bytes() <= max {
+        if max == 0 || server.pause.holds(true) || server.shards.load().stats().data_bytes() <= max
+        {
             continue;
         }
-        let leads = server.replica.load().consensus.status().is_leader();
+        let leads = server.shards.load().replicas().iter().any(|replica| replica.leads());
         let changes = server.telemetry.counters.keyspace_changes.get();
         let situation = (max, config.storage.eviction_policy, changes);
         if leads && (tried.replace(situation) != Some(situation) || now() >= retry) {
@@ -45,22 +45,27 @@ pub(super) async fn run(server: Arc<Server>) {
 }
 
 async fn reclaim(server: &Server, cursors: &mut Cursors) {
-    let keys_before = server.replica.load().key_count();
+    let replicas = server.shards.load().replicas();
+    let keys_before: Vec<_> = replicas.iter().map(|replica| replica.key_count()).collect();
     let is_exact = server.long.running().iter().all(|(_, time)| *time < PERIOD);
-    server.replica.load().current.load().compact_soon();
-    while stats(server).is_compacting {
-        sleep(PERIOD).await;
+    let mut bytes = 0;
+    for replica in &replicas {
+        replica.current.load().compact_soon();
+        // A store that is closed meanwhile never ends it.
+        while replica.current.load().stats().is_compacting
+            && replica.consensus.status().fault.is_none()
+        {
+            sleep(PERIOD).await;
+        }
+        bytes += replica.current.load().stats().live_file_bytes;
     }
-    let bytes = stats(server).live_file_bytes;
-    // Keys that went meanwhile may be in the files, and so may those that came. In doubt too few are evicted.
-    let keys = keys_before.max(server.replica.load().key_count());
-    evict_down_to(server, cursors, |config| {
-        let part = TARGET * config.storage.data_bytes_max.0 as f64 / bytes as f64;
-        (is_exact && part > 0.0 && part < 1.0).then_some((part * keys as f64) as u64)
-    })
-    .await;
-}
-
-fn stats(server: &Server) -> Stats {
-    server.replica.load().current.load().stats()
+    for (replica, keys_before) in replicas.iter().zip(keys_before) {
+        // Keys that went meanwhile may be in the files, and so may those that came. In doubt too few are evicted.
+        let keys = keys_before.max(replica.key_count());
+        evict_down_to(server, replica, cursors, |config| {
+            let part = TARGET * config.storage.data_bytes_max.0 as f64 / bytes as f64;
+            (is_exact && part > 0.0 && part < 1.0).then_some((part * keys as f64) as u64)
+        })
+        .await;
+    }
 }

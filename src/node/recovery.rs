@@ -28,6 +28,7 @@ pub(super) async fn recover(server: &Arc<Server>, confirmed: bool) -> Result<Don
     let replica = server.replica.load_full();
     stay(&replica)?;
     await_replay(&replica).await?;
+    server.check_unsplit("a recovery").map_err(orders::not_done)?;
     let (facts, status) = (facts(server).await, replica.consensus.status());
     check(&facts, &status)?;
     let (node, losses) = (status.node, losses(&facts, &status));

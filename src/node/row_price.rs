@@ -1,22 +1,35 @@
-//! Tells the packer what a row is to cost, as the data grows beyond memory: see [`storage::Steps`].
+//! Measures the stores, and tells the packers what a row is to cost as the data grows beyond memory: see [`storage::Steps`].
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::server::Server;
 
+/// Stores that rest are measured once in so many seconds.
+const RESTING_S: usize = 4;
+
 /// Follows the size of the data for as long as the node runs.
 pub(super) async fn run(server: Arc<Server>) {
-    loop {
+    for second in 0.. {
+        for (at, route) in server.shards.load().routes().iter().enumerate() {
+            route.end_second();
+            if route
+                .replica()
+                .is_some_and(|it| !it.consensus.is_resting() || (at + second) % RESTING_S == 0)
+            {
+                route.measure();
+            }
+        }
         set(&server);
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
 }
 
 fn set(server: &Server) {
-    let (replica, config) = (server.replica.load(), server.config.now());
-    let files = replica.current.load().file_bytes();
+    let (shards, config) = (server.shards.load(), server.config.now());
+    let files = shards.stats().file_bytes;
     let on_disk = files.saturating_sub(server.config.data_bytes()) as f64 / files.max(1) as f64;
     let of_disk_read = config.limits.request_steps_max / config.limits.request_disk_reads_max;
-    replica.router.packer().set_row_steps((on_disk * of_disk_read as f64) as u64);
+    let steps = (on_disk * of_disk_read as f64) as u64;
+    shards.replicas().iter().for_each(|replica| replica.packer.set_row_steps(steps));
 }

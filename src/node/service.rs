@@ -8,7 +8,8 @@ use proto::node::v1::cluster_client::ClusterClient;
 use proto::node::v1::cluster_server::{Cluster, ClusterServer};
 use proto::node::v1::{
     AdminReply, AdminRequest, ForwardRequest, JoinReply, JoinRequest, NodeInfo, Nothing,
-    PublishRequest, Route, StatusReply, StatusRequest, SubscriptionsReply, SubscriptionsRequest,
+    PublishRequest, ReadReply, ReadRequest, Route, StatusReply, StatusRequest, SubscriptionsReply,
+    SubscriptionsRequest,
 };
 use raft::{MembershipError, Mutant, Node, NodeId, Peers};
 use serde::Serialize;
@@ -18,8 +19,8 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::{backend, changes, orders, verify};
 use crate::admin::{Action, DigestView, Done, Refusal, refusal::Code};
-use crate::router::ForwardStream;
-use crate::server::{MonitorStream, Replica, Server, serve_monitor};
+use crate::router::{ForwardStream, serve_forward};
+use crate::server::{MonitorStream, Replica, Server, serve_monitor, shards};
 use crate::threads::Place;
 
 /// The verb of the administrative request for digests.
@@ -49,12 +50,36 @@ type Answer<T> = Result<Response<T>, Status>;
 impl Cluster for ClusterService {
     type ForwardStream = ForwardStream;
     type MonitorStream = MonitorStream;
+    type ChangesStream = shards::ChangesStream;
 
     async fn forward(
         &self,
         request: Request<Streaming<ForwardRequest>>,
     ) -> Answer<Self::ForwardStream> {
-        Ok(Response::new(self.server.replica.load().router.serve_forward(request.into_inner())))
+        let shards = self.server.shards.load_full();
+        let router = shards.system.router.clone();
+        let find = move |shard| shards.replica(shard).map(|replica| replica.packer.clone());
+        Ok(Response::new(serve_forward(&router, find, request.into_inner())))
+    }
+
+    async fn read(&self, request: Request<ReadRequest>) -> Answer<ReadReply> {
+        let read = shards::serve_read(Arc::clone(&self.server), request.into_inner());
+        let read = self.server.threads.at(Place::Clients).spawn(read).await;
+        read.map_err(|error| Status::internal(error.to_string()))?.map(Response::new)
+    }
+
+    async fn changes(&self, request: Request<Route>) -> Answer<Self::ChangesStream> {
+        shards::serve_changes(&self.server.shards.load(), request.get_ref()).map(Response::new)
+    }
+
+    async fn survey(&self, request: Request<Route>) -> Answer<StatusReply> {
+        let shards = self.server.shards.load_full();
+        shards.system.broadcast.admit(Some(request.get_ref()))?;
+        let survey = async move { serde_json::json!(shards.own_survey()).to_string() };
+        let body = self.server.threads.at(Place::Clients).spawn(survey).await;
+        Ok(Response::new(StatusReply {
+            body: body.map_err(|error| Status::internal(error.to_string()))?.into(),
+        }))
     }
 
     async fn join(&self, request: Request<JoinRequest>) -> Answer<JoinReply> {

@@ -108,7 +108,7 @@ fn big(big: &Big) -> BigKey {
 
 fn storage(server: &Server) -> StorageStats {
     let store = server.replica.load().current.load_full();
-    let (stats, engine) = (store.stats(), store.engine_stats());
+    let (stats, engine) = (server.shards.load().stats(), store.engine_stats());
     StorageStats {
         file_bytes: stats.file_bytes,
         unflushed_bytes: stats.dirty_bytes + stats.memtable_bytes,

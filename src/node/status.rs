@@ -63,7 +63,14 @@ pub(super) async fn warn(server: Arc<Server>) {
 }
 
 /// Spares the others an election, if this node leads and is about to end its part.
-pub(super) async fn hand_over(replica: &Replica) {
+pub(super) async fn hand_over(server: &Server) {
+    let replicas = server.shards.load().replicas();
+    // The system shard last: the new leaders of the others are to be told to all nodes.
+    futures::future::join_all(replicas[1..].iter().map(|replica| hand_over_shard(replica))).await;
+    hand_over_shard(&replicas[0]).await;
+}
+
+async fn hand_over_shard(replica: &Replica) {
     if replica.consensus.status().is_leader() && replica.consensus.status().voters.len() > 1 {
         let transfer = replica.consensus.transfer_leader(None);
         if let Ok(Err(error)) = tokio::time::timeout(Duration::from_secs(5), transfer).await {
@@ -76,11 +83,16 @@ pub(super) async fn hand_over(replica: &Replica) {
 pub(super) async fn stop(server: &Arc<Server>, parts: &Parts) {
     let replica = server.replica.load_full();
     if !replica.wal.awaits_room() {
-        hand_over(&replica).await;
+        // Else leaderships would come back meanwhile.
+        replica.set_drained(server.is_split());
+        hand_over(server).await;
     }
     parts.close(&replica).await;
-    let store = replica.current.load_full();
-    let flushed = tokio::task::spawn_blocking(move || store.close());
+    let replicas = server.shards.load().replicas();
+    let close = move || {
+        replicas.iter().map(|replica| replica.current.load().close()).fold(Ok(()), Result::and)
+    };
+    let flushed = tokio::task::spawn_blocking(close);
     if let Ok(Err(error)) = flushed.await {
         tracing::warn!(%error, "not everything was flushed; the next start applies it again");
     }

@@ -14,15 +14,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use raft::{MembershipError, Node, NodeId};
+use raft::{MembershipError, Node, NodeId, ShardId, node_of};
 use storage::SLOTS;
 use tokio::time::{sleep, timeout};
 
 use super::backend::{self, facts};
 use super::orders::{self, Order};
-use crate::admin::backend::{ReplicaDigest, State};
+use crate::admin::backend::State;
+use crate::admin::digest::ReplicaDigest;
 use crate::admin::{ClusterFacts, Code, DigestView, Refusal};
-use crate::server::Server;
+use crate::server::{Replica, Server};
 
 /// How long a replica may take over its digest.
 pub(super) const DIGEST_MAX: Duration = Duration::from_secs(300);
@@ -37,7 +38,8 @@ const RANGES_MAX: u64 = 256;
 
 /// The digests of all data, at the leader. Nothing follows from them.
 pub(super) async fn digest(server: &Arc<Server>) -> Result<DigestView, Refusal> {
-    compare(server, &(0..SLOTS), DIGEST_HOLD_MAX).await
+    let view = compare(server, &server.replica.load_full(), &(0..SLOTS), DIGEST_HOLD_MAX).await?;
+    with_shards(server, view, 0..SLOTS, false).await
 }
 
 /// Verifies some slots, at the leader.
@@ -45,7 +47,45 @@ pub(super) async fn on_demand(
     server: &Arc<Server>,
     slots: Range<u16>,
 ) -> Result<DigestView, Refusal> {
-    verify(server, slots, RANGE_HOLD_MAX).await
+    let view = verify(server, &server.replica.load_full(), slots.clone(), RANGE_HOLD_MAX).await?;
+    with_shards(server, view, slots, true).await
+}
+
+/// Adds to the view of the system shard those of the shards that have these slots, each by its leader.
+async fn with_shards(
+    server: &Arc<Server>,
+    mut view: DigestView,
+    slots: Range<u16>,
+    condemns: bool,
+) -> Result<DigestView, Refusal> {
+    let map = server.shards.load().map();
+    for (first, row) in map.rows.range(..slots.end).filter(|(_, row)| row.end > slots.start) {
+        let order = Order::Compare { shard: *first, slots: slots.clone(), condemns };
+        view.add(*first, orders::give(server, row.leader, order).await?);
+    }
+    Ok(view)
+}
+
+/// At the leader of the shard that begins at a slot.
+pub(super) async fn of_shard(
+    server: &Arc<Server>,
+    first: u16,
+    slots: Range<u16>,
+    condemns: bool,
+) -> Result<DigestView, Refusal> {
+    let replica = replica_of(server, Some(first))?;
+    match condemns {
+        true => verify(server, &replica, slots, RANGE_HOLD_MAX).await,
+        false => compare(server, &replica, &slots, DIGEST_HOLD_MAX).await,
+    }
+}
+
+/// This node's replica of the shard that begins at a slot, or of the system shard.
+pub(super) fn replica_of(server: &Server, first: Option<u16>) -> Result<Arc<Replica>, Refusal> {
+    let replica = server.shards.load().replica(first.map_or(ShardId::SYSTEM, ShardId::from_slot));
+    replica.ok_or_else(|| {
+        Refusal::new(Code::NoLeader, "has no replica of the shard").help("ask again")
+    })
 }
 
 /// Verifies one range after the other whenever this node leads, for as long as it runs.
@@ -63,20 +103,24 @@ pub(super) async fn regularly(server: Arc<Server>) {
         }
         let slots = first..SLOTS.min(first + SLOTS.div_ceil(ranges));
         (first, last_time) = (slots.end % SLOTS, crate::clock::now());
-        let status = server.replica.load().consensus.status();
-        if status.is_leader() && status.members.len() > 1 {
-            // Whoever leads now has a schedule, too.
-            let _ = verify(&server, slots, SCHEDULED_HOLD_MAX).await;
+        for replica in server.shards.load_full().replicas() {
+            let (status, own) = (replica.consensus.status(), replica.current.load().slots());
+            let is_concerned = own.is_empty() || (own.start < slots.end && slots.start < own.end);
+            if is_concerned && status.is_leader() && status.members.len() > 1 {
+                // Whoever leads now has a schedule, too.
+                let _ = verify(&server, &replica, slots.clone(), SCHEDULED_HOLD_MAX).await;
+            }
         }
     }
 }
 
 async fn verify(
     server: &Arc<Server>,
+    replica: &Replica,
     slots: Range<u16>,
     hold: Duration,
 ) -> Result<DigestView, Refusal> {
-    let mut view = compare(server, &slots, hold).await?;
+    let mut view = compare(server, replica, &slots, hold).await?;
     let place =
         format!("in slots {} to {} at log index {}", slots.start, slots.end - 1, view.index);
     let counters = &server.telemetry.counters;
@@ -103,18 +147,19 @@ async fn verify(
 
 async fn compare(
     server: &Arc<Server>,
+    replica: &Replica,
     slots: &Range<u16>,
     hold: Duration,
 ) -> Result<DigestView, Refusal> {
-    let replica = server.replica.load_full();
     if !replica.consensus.status().is_leader() {
         return Err(Refusal::new(Code::NoLeader, "the leader has changed").help("ask again"));
     }
-    let held = replica.router.packer().hold().await;
+    let held = replica.packer.hold().await;
     let status = replica.consensus.status();
-    let index = status.last_log;
+    let (index, shard) = (status.last_log, replica.consensus.shard().first_slot());
+    let part = &Part { shard, index, slots: slots.clone() };
     let mut begun =
-        join_all(status.members.iter().map(|(id, node)| ask(server, *id, node, index, slots)));
+        join_all(status.members.iter().map(|(id, node)| ask(server, node_of(*id), node, part)));
     let in_time = timeout(hold, &mut begun).await;
     drop(held);
     let begun = match in_time {
@@ -122,23 +167,24 @@ async fn compare(
         Err(_) => begun.await,
     };
     let fetched = status.members.iter().zip(begun);
-    let fetched = fetched.map(|((id, node), first)| fetch(server, *id, node, index, slots, first));
+    let fetched = fetched.map(|((id, node), first)| fetch(server, node_of(*id), node, part, first));
     Ok(DigestView::of(index, join_all(fetched).await, &backend::voter_sets(&status)))
+}
+
+/// Of what a digest is taken.
+struct Part {
+    shard: Option<u16>,
+    index: u64,
+    slots: Range<u16>,
 }
 
 /// A digest, none while it is computed, or why there will be none.
 type Answer = Result<Option<String>, String>;
 
-async fn ask(
-    server: &Arc<Server>,
-    id: NodeId,
-    node: &Node,
-    index: u64,
-    slots: &Range<u16>,
-) -> Answer {
-    let replica = server.replica.load_full();
-    if id == replica.identity.node || slots.len() < SLOTS.into() {
-        let order = Order::Digest { index, slots: slots.clone() };
+async fn ask(server: &Arc<Server>, id: NodeId, node: &Node, part: &Part) -> Answer {
+    let (replica, &Part { shard, index, ref slots }) = (server.replica.load_full(), part);
+    if id == replica.identity.node || slots.len() < SLOTS.into() || shard.is_some() {
+        let order = Order::Digest { index, slots: slots.clone(), shard };
         return orders::give(server, id, order).await.map_err(|refusal| refusal.message);
     }
     // All slots are asked for as every version understands it.
@@ -155,14 +201,13 @@ async fn fetch(
     server: &Arc<Server>,
     id: NodeId,
     node: &Node,
-    index: u64,
-    slots: &Range<u16>,
+    part: &Part,
     mut answer: Answer,
 ) -> ReplicaDigest {
     let deadline = crate::clock::now() + DIGEST_MAX;
     while answer == Ok(None) && crate::clock::now() < deadline {
         sleep(Duration::from_millis(20)).await;
-        answer = ask(server, id, node, index, slots).await;
+        answer = ask(server, id, node, part).await;
     }
     let digest = answer.and_then(|digest| digest.ok_or_else(|| "did not finish in time".into()));
     ReplicaDigest { id, digest: digest.clone().ok(), error: digest.err() }
@@ -182,6 +227,7 @@ pub(super) fn check_diverged(facts: &ClusterFacts, id: NodeId) -> Result<(), Ref
 /// its files it forgets what it has promised under the old one.
 pub(super) async fn rebuild(server: &Arc<Server>, id: NodeId) -> Result<(), Refusal> {
     check_diverged(&facts(server).await, id)?;
+    super::shards::operator::check_dispensable(server, id).await?;
     // It is not left half done when whoever asked is gone.
     let rebuilt = tokio::spawn(remove_and_rejoin(Arc::clone(server), id)).await;
     rebuilt.map_err(|error| Refusal::new(Code::Fault, error.to_string()))?

@@ -157,6 +157,7 @@ pub(super) async fn set_schedule(server: &Server, interval: Interval) -> Result<
 fn own_location(server: &Server) -> Result<&Location, Refusal> {
     let replica = server.replica.load();
     super::backend::stay(&replica)?;
+    server.check_unsplit("a backup").map_err(orders::not_done)?;
     server.backups.location.get().ok_or_else(|| {
         let text = format!("node {} has no location for backups", replica.identity.node);
         Refusal::new(Code::Conflict, text).help("start all nodes with the same --backup-location")

@@ -1,0 +1,253 @@
+//! The replicas of shards with data at this node: it starts those that are born, makes empty ones where the map names it,
+//! and deletes those that it names no more.
+//!
+//! Invariants
+//! * No message of Raft makes a replica. A row of the map does, which only a leader with a quorum writes: so nobody begins
+//!   empty in a shard before a quorum has its data.
+//! * None begins empty while an older replica here has its first slot: that may yet bear it.
+//! * Only a row that is later than the one which made a replica can end it.
+
+use std::path::PathBuf;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use raft::{ConsensusService, DataSetup, ShardId, Status};
+use storage::{SLOTS, Shared, Store};
+use tokio::sync::watch;
+use tokio::task::{JoinHandle, spawn_blocking};
+
+use super::PERIOD;
+use crate::config::Live;
+use crate::fault::fatal;
+use crate::identity::{Listed, Roster};
+use crate::keyspace::{Home, Keyspace};
+use crate::node::parts::{Packers, store_options};
+use crate::server::shards::map::{Map, Row};
+use crate::server::shards::{Jobs, Route};
+use crate::server::{Replica, Shards};
+
+/// How long consensus may take to come to rest.
+const CLOSE_MAX: Duration = Duration::from_secs(10);
+/// Once it has no keys, the system shard keeps one part in so many of the log that it did.
+const SYSTEM_LOG_PART: usize = 64;
+/// No store has smaller memtables.
+const MEMTABLE_BYTES_MIN: usize = 1 << 20;
+
+/// See the module. It is that of one life.
+pub struct Host {
+    pub shards: Arc<Shards>,
+    pub roster: Arc<Roster>,
+    pub service: ConsensusService<Keyspace>,
+    pub packers: Packers,
+    pub shared: Shared,
+    pub live: Live,
+    pub is_stopping: watch::Sender<bool>,
+    pub task: Mutex<Option<JoinHandle<()>>>,
+}
+
+impl Host {
+    /// Opens the replicas that are listed, and looks after them from then on.
+    ///
+    /// # Errors
+    /// Why one cannot be opened.
+    pub async fn start(self: &Arc<Self>) -> Result<(), String> {
+        self.shards.refresh();
+        // Children first: else their parents, while they apply their splits again, would seem to have their slots.
+        for (shard, listed) in self.roster.running().into_iter().rev() {
+            self.open(shard, listed).await?;
+        }
+        *self.task.lock() = Some(tokio::spawn(Arc::clone(self).run()));
+        Ok(())
+    }
+
+    /// Ends the part of all of them in their shards.
+    pub async fn stop(&self) {
+        self.is_stopping.send_replace(true);
+        let task = self.task.lock().take();
+        if let Some(task) = task {
+            let _ = tokio::time::timeout(CLOSE_MAX, task).await;
+        }
+        let replicas =
+            Vec::from_iter(self.shards.routes().iter().filter_map(|route| route.replica()));
+        futures::future::join_all(replicas.iter().map(|replica| self.close(replica))).await;
+    }
+
+    async fn run(self: Arc<Self>) {
+        let (mut jobs, mut is_stopping) = (Jobs::default(), self.is_stopping.subscribe());
+        let mut applied = self.shards.system.consensus.watch_applied();
+        while !*is_stopping.borrow_and_update() && !self.shards.system.is_removed() {
+            self.shards.refresh();
+            self.look_after_all(&mut jobs);
+            tokio::select! {
+                () = tokio::time::sleep(5 * PERIOD) => {}
+                () = self.roster.born.notified() => {}
+                // Before the first split that is the log of all writes.
+                Ok(()) = applied.changed(), if self.shards.is_split() => tokio::time::sleep(PERIOD / 20).await,
+                _ = is_stopping.changed() => {}
+            }
+        }
+        jobs.finish().await;
+        if !*is_stopping.borrow() {
+            // A leader that hears of the map no more would hold its shard up.
+            self.task.lock().take();
+            self.stop().await;
+        }
+    }
+
+    fn look_after_all(self: &Arc<Self>, jobs: &mut Jobs) {
+        let (map, running) = (self.shards.map(), self.roster.running());
+        if !running.is_empty() {
+            self.shards.system.consensus.share_log_among(SYSTEM_LOG_PART);
+        }
+        for (shard, listed) in running.iter().copied() {
+            if jobs.is_busy(shard) {
+                continue;
+            }
+            let host = Arc::clone(self);
+            match self.shards.replica(shard) {
+                None => jobs.start(shard, async move {
+                    host.open(shard, listed).await.unwrap_or_else(|why| fatal(&why))
+                }),
+                Some(it) if is_removed(&map, shard, listed) => {
+                    jobs.start(shard, host.delete(it, listed))
+                }
+                Some(it) => it.consensus.share_log_among(running.len()),
+            }
+        }
+        for (first, row) in &map.rows {
+            if let Some(listed) = self.missing(*first, row) {
+                jobs.start(ShardId::from_slot(*first), Arc::clone(self).create(*first, listed));
+            }
+        }
+    }
+
+    /// The replica that a row gives this node, if that is to begin empty now.
+    fn missing(&self, first: u16, row: &Row) -> Option<Listed> {
+        let member = row.member_at(self.shards.system.identity.node)?;
+        let may_bear = |replica: &Arc<Replica>| {
+            let store = replica.current.load();
+            store.applied().is_some() && store.slots().contains(&first)
+        };
+        // One that is yet to be opened may, too.
+        let is_closed = |(shard, _): &(ShardId, Listed)| self.shards.replica(*shard).is_none();
+        let is_free = || {
+            !self.shards.replicas().iter().any(may_bear)
+                && !self.roster.running().iter().any(is_closed)
+        };
+        let is_due = self.roster.admits(ShardId::from_slot(first), member) && is_free();
+        is_due.then_some(Listed { member, since: row.version, is_removed: false })
+    }
+
+    async fn create(self: Arc<Self>, first: u16, Listed { member, since, .. }: Listed) {
+        tracing::info!(first, "a replica of this shard comes to this node");
+        let listed = move || {
+            self.roster.bear(ShardId::from_slot(first), member, since, |_| Ok(())).map(drop)
+        };
+        if let Ok(Err(error)) = spawn_blocking(listed).await {
+            tracing::warn!(first, %error, "no replica of this shard can be made here for now");
+        }
+    }
+
+    async fn open(&self, shard: ShardId, Listed { member, .. }: Listed) -> Result<(), String> {
+        let (system, dir) = (&self.shards.system, self.roster.dir_of(shard, member));
+        let (first, home) = (shard.first_slot().unwrap_or(0), self.home(dir.clone()));
+        let opened =
+            spawn_blocking(move || Keyspace::open(home)).await.map_err(|it| it.to_string())?;
+        let keyspace = opened.map_err(|error| format!("the data in {}: {error}", dir.display()))?;
+        let (parent, route) =
+            (self.shards.route_of(first.saturating_sub(1)), self.shards.learn(first));
+        let current = keyspace.current();
+        let machine = keyspace
+            .listed_in(Arc::clone(&self.roster), member)
+            .observed_by(self.shards.observer_of(&route));
+        let log = system.wal.shard(Roster::log_of(shard, member), None);
+        let consensus =
+            system.consensus.open_beside(DataSetup { shard, member, dir, machine, log }).await;
+        let consensus = consensus.map_err(|error| error.to_string())?;
+        consensus.keep_log_bytes(self.live.now().raft.log_keep_bytes.0);
+        self.service.register(consensus.clone());
+        let packer = self.packers.of(&consensus, &current);
+        route.set_replica(Some(Arc::new(system.beside(packer, current, route.router.clone()))));
+        self.shards.set_serving(&route, consensus.glance(is_to_stay));
+        tokio::spawn(serve_when_filled(Arc::clone(&self.shards), route, consensus.watch()));
+        let parent_leads =
+            if first == 0 { system.leads() } else { parent.replica().is_some_and(|it| it.leads()) };
+        if parent_leads && consensus.glance(|it| it.term == 0 && it.voters.contains(&member)) {
+            tokio::spawn(async move { consensus.campaign().await });
+        }
+        Ok(())
+    }
+
+    /// The more stores, the smaller their memtables.
+    fn home(&self, dir: PathBuf) -> Home {
+        let mut options = store_options(&self.live.config());
+        let stores = self.roster.running().len().clamp(1, SLOTS.into());
+        options.memtable_bytes =
+            (options.memtable_bytes / stores).max(MEMTABLE_BYTES_MIN.min(options.memtable_bytes));
+        crate::config::files::provide_for_stores(&self.live.config(), stores);
+        Home::new(dir, options, self.shared.clone())
+    }
+
+    async fn close(&self, replica: &Replica) {
+        self.service.unregister(replica.consensus.shard());
+        let _ = tokio::time::timeout(CLOSE_MAX, replica.consensus.shutdown()).await;
+    }
+
+    async fn delete(self: Arc<Self>, replica: Arc<Replica>, listed: Listed) {
+        let shard = replica.consensus.shard();
+        let route = self.shards.learn(shard.first_slot().unwrap_or(0));
+        tracing::info!(first = route.first(), "the replica of this shard has left this node");
+        self.shards.set_serving(&route, false);
+        route.set_replica(None);
+        self.close(&replica).await;
+        let store = Arc::downgrade(&replica.current.load());
+        let dir = self.roster.dir_of(shard, listed.member);
+        let removed = spawn_blocking(move || {
+            let _ = replica.current.load().close();
+            self.roster.remove(shard, listed).unwrap_or_else(|fault| fatal(&fault));
+            // A log that is closed forgets it at the next start.
+            let _ = replica.wal.forget(Roster::log_of(shard, listed.member));
+        });
+        if removed.await.is_ok() {
+            tokio::spawn(remove_when_unread(store, dir));
+        }
+    }
+}
+
+/// Readers may hold a store longer than its replica lives, and need its files. What stays goes at the next start.
+async fn remove_when_unread(store: Weak<Store>, dir: PathBuf) {
+    while store.strong_count() > 0 {
+        tokio::time::sleep(PERIOD).await;
+    }
+    let _ = tokio::fs::remove_dir_all(dir).await;
+}
+
+/// Whether a map says that a replica has left its shard.
+pub fn is_removed(map: &Map, shard: ShardId, listed: Listed) -> bool {
+    let names =
+        |row: &Row| row.voters.contains(&listed.member) || row.learners.contains(&listed.member);
+    let row = shard.first_slot().and_then(|first| map.rows.get(&first));
+    row.is_some_and(|row| row.version > listed.since && !names(row))
+}
+
+/// Whether a replica has the data, and is not on its way in or out.
+fn is_to_stay(status: &Status) -> bool {
+    let is_for_good = status.members.get(&status.node).is_some_and(|it| it.replica);
+    status.fault.is_none() && (status.voters.contains(&status.node) || is_for_good)
+}
+
+/// Until consensus ends.
+async fn serve_when_filled(
+    shards: Arc<Shards>,
+    route: Arc<Route>,
+    mut status: watch::Receiver<Status>,
+) {
+    let member = status.borrow().node;
+    while status.changed().await.is_ok()
+        && route.replica().is_some_and(|it| it.consensus.node() == member)
+    {
+        let stays = is_to_stay(&status.borrow_and_update());
+        shards.set_serving(&route, stays);
+    }
+}

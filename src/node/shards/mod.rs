@@ -1,0 +1,73 @@
+//! How shards come to be, and how their replicas get from node to node; `raft/SHARDS.md` has the design.
+//!
+//! Nobody gives orders. Operators change the *plan*, and everybody does what the state of the system shard leaves to be done:
+//!
+//! | who | does what | where |
+//! |---|---|---|
+//! | each node | runs the replicas that the map gives it, and deletes the others | `host` |
+//! | the leader of a shard | tells the map how it is, splits it, changes its members | `lead` |
+//! | the leader of the system shard | chooses the next move | `planner`, by the rules in `balance` |
+//!
+//! So whatever is cut short is finished by whoever leads next.
+
+mod balance;
+mod host;
+mod lead;
+pub(super) mod operator;
+mod planner;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use resp::Reply;
+
+use crate::admin::{Code, Refusal};
+use crate::keyspace::shard;
+use crate::server::shards::map::{PLAN, Plan};
+use crate::server::{Server, Shards};
+pub(super) use host::Host;
+pub use host::is_removed;
+pub use lead::{Change, change_of_members};
+
+/// Between two looks at what is to be done.
+const PERIOD: Duration = Duration::from_millis(100);
+/// So often a change of the plan is tried while others come first with theirs.
+const ATTEMPTS_MAX: usize = 16;
+
+/// Starts what a node does for as long as it runs.
+pub(super) fn start(server: &Arc<Server>) {
+    tokio::spawn(lead::run(Arc::clone(server)));
+    tokio::spawn(planner::run(Arc::clone(server)));
+    tokio::spawn(crate::server::shards::listen_regularly(Arc::clone(server)));
+}
+
+/// Reads the latest state of the system shard.
+async fn catch_up(shards: &Shards) -> Result<(), Refusal> {
+    let no_leader = |why: raft::ReadError| Refusal::new(Code::NoLeader, why.to_string());
+    shards.system.consensus.read_index().await.map_err(no_leader)?;
+    shards.refresh();
+    Ok(())
+}
+
+/// Changes the latest plan.
+async fn change_plan(
+    shards: &Shards,
+    change: impl Fn(&mut Plan) -> Result<(), Refusal>,
+) -> Result<(), Refusal> {
+    for _ in 0..ATTEMPTS_MAX {
+        catch_up(shards).await?;
+        let map = shards.map();
+        let mut plan = map.plan.clone();
+        change(&mut plan)?;
+        if plan == map.plan {
+            return Ok(());
+        }
+        let request = shard::note(PLAN, map.plan_version + 1, serde_json::json!(plan).to_string());
+        match shards.system.carry_out(request).await {
+            Reply::Integer(0) => {}
+            Reply::Error(error) => return Err(Refusal::new(Code::NoLeader, error.to_string())),
+            _ => return catch_up(shards).await,
+        }
+    }
+    Err(Refusal::new(Code::Conflict, "others keep changing the plan").help("ask again"))
+}

@@ -1,0 +1,268 @@
+//! What operators ask about shards. They change the plan, at any node, and are answered before it is carried out.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use raft::{NodeId, node_of};
+use storage::SLOTS;
+
+use super::{PERIOD, balance, catch_up, change_plan, planner};
+use crate::admin::shards::{Reshard, ShardView, ShardsView};
+use crate::admin::{Code, Done, Refusal};
+use crate::clock::now;
+use crate::commands::{SHARDS_LEVEL, follow};
+use crate::server::shards::map::{Map, Move, Plan, Row};
+use crate::server::shards::survey::Seen;
+use crate::server::{Replica, Server, Shards};
+
+/// A cluster has no more.
+pub const SHARDS_MAX: usize = 1024;
+/// How long a removal waits for the replicas to leave the node, less than a request over HTTP may take.
+const LEAVE_MAX: Duration = Duration::from_secs(45);
+
+/// No election takes so long.
+const UNLED_MAX: Duration = Duration::from_secs(10);
+
+/// How the shards are.
+pub async fn view(server: &Server) -> ShardsView {
+    let shards = server.shards.load_full();
+    // Without a quorum it is as this node knows it.
+    let _ = tokio::time::timeout(Duration::from_secs(1), catch_up(&shards)).await;
+    let (map, seen) = (shards.map(), shards.survey().await);
+    let mut views: Vec<_> = map
+        .rows
+        .iter()
+        .map(|(first, row)| shard_view(&map, *first, row, seen.get(first)))
+        .collect();
+    if views.is_empty() {
+        views.push(only_shard(server));
+    }
+    let (Plan { splits, is_balancing, leaving, moving }, config) =
+        (map.plan.clone(), server.config.config());
+    let layout = planner::layout(&shards, &config, &leaving);
+    let has_work = !splits.is_empty()
+        || is_balancing
+        || moving.is_some()
+        || layout.next_move(config.shards.balance).is_some();
+    let is_quiet = |it: &ShardView| it.doing.is_none();
+    ShardsView {
+        is_steady: !has_work
+            && (map.rows.is_empty() || map.is_whole())
+            && views.iter().all(is_quiet),
+        shards: views,
+        splits: splits.into_iter().collect(),
+        is_balancing: is_balancing || config.shards.balance,
+        leaving: leaving.into_iter().collect(),
+        moving,
+        moves: layout.moves(),
+    }
+}
+
+fn shard_view(map: &Map, first: u16, row: &Row, seen: Option<&Seen>) -> ShardView {
+    let replica = seen.and_then(|seen| seen.replica.as_ref());
+    let is_led = replica.is_some_and(|it| it.leads);
+    let doing = match map.plan.moving.filter(|it| it.shard == first) {
+        _ if !is_led => Some("without a leader".into()),
+        _ if map.plan.splits.range(first..row.end).next().is_some() => Some("splitting".into()),
+        _ if row.bytes.is_none() => Some("deleting the keys of its neighbour".into()),
+        moving => moving.map(|it| it.to_string()),
+    };
+    ShardView {
+        first,
+        last: row.end - 1,
+        leader: is_led.then_some(row.leader),
+        voters: row.voting_nodes().into_iter().collect(),
+        learners: row.learners.iter().copied().map(node_of).collect(),
+        keys: replica.filter(|it| it.is_settled).map(|it| it.keys()),
+        bytes: replica.map(|it| it.bytes),
+        requests_per_s: seen.map(|seen| seen.requests_per_s),
+        doing,
+    }
+}
+
+/// What this node says if replicas here have long had no leader.
+pub fn warning(shards: &Shards) -> Option<String> {
+    let is_unled = |replica: Arc<Replica>| {
+        let consensus = &replica.consensus;
+        !consensus.is_resting()
+            && consensus.contact().is_err()
+            && consensus.leader_silence().is_some_and(|it| it > UNLED_MAX)
+    };
+    let first = shards.routes().iter().find(|it| it.serving().is_some_and(is_unled))?.first();
+    let node = shards.system.identity.node;
+    Some(format!(
+        "node {node} hears no leader of the shard from slot {first}; talus cluster shards"
+    ))
+}
+
+/// A cluster that has not split.
+fn only_shard(server: &Server) -> ShardView {
+    let replica = server.replica.load();
+    let (status, stats) = (replica.consensus.status(), replica.current.load().stats());
+    ShardView {
+        first: 0,
+        last: SLOTS - 1,
+        leader: status.leader,
+        voters: status.voters.into_iter().collect(),
+        learners: status.learners.into_iter().collect(),
+        keys: Some(stats.keys()),
+        bytes: Some(stats.data_bytes()),
+        requests_per_s: None,
+        doing: None,
+    }
+}
+
+/// Changes the plan as asked.
+pub async fn reshard(server: &Server, asked: Reshard) -> Result<Done, Refusal> {
+    let shards = server.shards.load_full();
+    catch_up(&shards).await?;
+    if !matches!(asked, Reshard::SplitInto(_) | Reshard::SplitAt(_)) && !server.is_split() {
+        return Err(Refusal::new(
+            Code::Conflict,
+            "this cluster is one shard, which every node has",
+        )
+        .help("split it first"));
+    }
+    change_plan(&shards, |plan| change(server, &shards.map(), plan, asked)).await?;
+    let map = shards.map();
+    let message = match asked {
+        Reshard::SplitInto(_) | Reshard::SplitAt(_) => {
+            format!("the cluster is to have {} shards", firsts(&map, &map.plan).len())
+        }
+        Reshard::Balance(true) => {
+            "replicas are moved, one at a time, until the nodes have about as much".into()
+        }
+        Reshard::Balance(false) => "no more moves are begun, but those that shards need".into(),
+        Reshard::Move(it) => format!("slots from {}: {it}", it.shard),
+    };
+    Ok(Done { message, id: None, index: None })
+}
+
+fn change(server: &Server, map: &Map, plan: &mut Plan, asked: Reshard) -> Result<(), Refusal> {
+    let known = firsts(map, plan);
+    let new = match asked {
+        Reshard::SplitInto(count) if count < known.len() => {
+            let text = format!("there are {} shards already, and shards do not merge", known.len());
+            return Err(Refusal::new(Code::Conflict, text));
+        }
+        Reshard::SplitInto(count) => balance::splits(&known, count.min(SHARDS_MAX + 1)),
+        Reshard::SplitAt(slot @ 1..SLOTS) => &BTreeSet::from([slot]) - &known,
+        Reshard::SplitAt(_) => {
+            return Err(Refusal::new(
+                Code::BadRequest,
+                format!("a shard splits at a slot from 1 to {}", SLOTS - 1),
+            ));
+        }
+        Reshard::Balance(is_on) => {
+            plan.is_balancing = is_on;
+            return Ok(());
+        }
+        Reshard::Move(it) => return begin_move(server, map, plan, it),
+    };
+    if known.len() + new.len() > SHARDS_MAX {
+        return Err(Refusal::new(
+            Code::BadRequest,
+            format!("a cluster has at most {SHARDS_MAX} shards"),
+        ));
+    }
+    check_splittable(server).map(|()| plan.splits.extend(new))
+}
+
+/// The first slots of all shards, once the plan is carried out.
+fn firsts(map: &Map, plan: &Plan) -> BTreeSet<u16> {
+    map.rows.keys().chain(&plan.splits).copied().chain([0]).collect()
+}
+
+fn begin_move(server: &Server, map: &Map, plan: &mut Plan, asked: Move) -> Result<(), Refusal> {
+    let conflict = |text: String| Err(Refusal::new(Code::Conflict, text));
+    let no_shard =
+        || Refusal::new(Code::NotFound, format!("no shard begins at slot {}", asked.shard));
+    let voters = map.rows.get(&asked.shard).ok_or_else(no_shard)?.voting_nodes();
+    let layout = planner::layout(&server.shards.load(), &server.config.config(), &plan.leaving);
+    match (asked.from, asked.to) {
+        (None, _) | (_, None) => Err(Refusal::new(Code::BadRequest, "a move needs both nodes")),
+        _ if asked.is_done(&voters) || plan.moving == Some(asked) => Ok(()),
+        _ if plan.moving.is_some() => conflict("another move is under way".into()),
+        (Some(from), _) if !voters.contains(&from) => {
+            conflict(format!("node {from} has no replica of that shard"))
+        }
+        (_, Some(to)) if voters.contains(&to) => {
+            conflict(format!("node {to} has a replica of that shard"))
+        }
+        (_, Some(to)) if !layout.allows(&asked) => {
+            conflict(format!("node {to} takes no replica now, or the shard has no leader"))
+        }
+        _ => {
+            plan.moving = Some(asked);
+            Ok(())
+        }
+    }
+}
+
+/// What knows one log only has to end before the first split.
+pub fn check_splittable(server: &Server) -> Result<(), Refusal> {
+    let store = server.replica.load().current.load_full();
+    let (level, view) = (store.level(), store.view(0, 0));
+    let (why, help) = if view.is_split() {
+        return Ok(());
+    } else if level < SHARDS_LEVEL {
+        ("a member runs a version that knows no shards", "upgrade all members")
+    } else if server.backups.location.get().is_some() {
+        (
+            "a cluster with shards cannot be backed up yet",
+            "to do without backups, start the nodes without backup.location",
+        )
+    } else if view.has_backlog().unwrap_or(true) {
+        ("a backlog is kept for replicas of Redis or for watchers", "end it with TALUS BACKLOG 0")
+    } else if follow::is_on(&view).unwrap_or(true) {
+        ("a migration runs", "cut over first, or abort it")
+    } else {
+        return Ok(());
+    };
+    Err(Refusal::new(Code::Conflict, why).help(help))
+}
+
+/// Has all replicas moved off a node, and returns when it has none.
+pub async fn vacate(server: &Server, node: NodeId) -> Result<(), Refusal> {
+    let (shards, deadline) = (server.shards.load_full(), now() + LEAVE_MAX);
+    change_plan(&shards, |plan| Ok(_ = plan.leaving.insert(node))).await?;
+    loop {
+        let map = shards.map();
+        let left = map.rows.values().filter(|row| row.voting_nodes().contains(&node)).count();
+        // A child that is not in the map yet has the members of its parent.
+        if left == 0 && map.is_whole() && map.plan.moving.is_none_or(|it| it.to != Some(node)) {
+            return Ok(());
+        }
+        if now() > deadline {
+            let refusal = Refusal::new(
+                Code::Timeout,
+                format!("node {node} still has {left} replicas, which go on leaving it"),
+            );
+            return Err(refusal
+                .help(format!("ask again later; or `talus cluster undrain {node}` lets it stay")));
+        }
+        tokio::time::sleep(PERIOD).await;
+    }
+}
+
+/// Whether every shard has a majority without a node, which is to lose its replicas at once.
+pub async fn check_dispensable(server: &Server, node: NodeId) -> Result<(), Refusal> {
+    let shards = server.shards.load_full();
+    catch_up(&shards).await?;
+    let stays = |id: &&NodeId| **id != node && shards.system.consensus.is_present(**id);
+    let needs_it = |voters: BTreeSet<NodeId>| {
+        voters.contains(&node) && 2 * voters.iter().filter(stays).count() <= voters.len()
+    };
+    let map = shards.map();
+    let Some((first, _)) = map.rows.iter().find(|(_, row)| needs_it(row.voting_nodes())) else {
+        return Ok(());
+    };
+    let text = format!("the shard from slot {first} has no majority without node {node}");
+    Err(Refusal::new(Code::Conflict, text).help("start its other voters"))
+}
+
+/// A node is not to leave after all.
+pub async fn keep(server: &Server, node: NodeId) -> Result<(), Refusal> {
+    change_plan(&server.shards.load_full(), |plan| Ok(_ = plan.leaving.remove(&node))).await
+}

@@ -1,0 +1,102 @@
+//! What the leader of the system shard does with the plan: strikes out what is done, and chooses what is next.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use raft::{NodeId, VOTERS_MAX};
+
+use super::balance::{self, Layout};
+use super::operator::{SHARDS_MAX, check_splittable};
+use super::{PERIOD, change_plan};
+use crate::config::Config;
+use crate::server::shards::map::{Map, Move, Plan};
+use crate::server::{Server, Shards};
+
+/// A node that has not answered for so long gets no replica, and a move to it is given up.
+const AWAY_AFTER: Duration = Duration::from_secs(10);
+
+/// For as long as the node runs.
+pub(super) async fn run(server: Arc<Server>) {
+    loop {
+        let shards = server.shards.load_full();
+        let has_work = shards.map().plan != Plan::default();
+        tokio::time::sleep(if has_work { PERIOD } else { 5 * PERIOD }).await;
+        let revised = |plan: &Plan| revise(&server, &shards, plan.clone());
+        if shards.system.leads() && revised(&shards.map().plan) != shards.map().plan {
+            // What fails is tried again, here or by the next leader.
+            let _ = change_plan(&shards, |plan| {
+                *plan = revised(plan);
+                Ok(())
+            })
+            .await;
+        }
+    }
+}
+
+/// The shards and the nodes as they are now, if these were to leave.
+pub(super) fn layout(shards: &Shards, config: &Config, leaving: &BTreeSet<NodeId>) -> Layout {
+    let consensus = &shards.system.consensus;
+    let status = consensus.status();
+    // Beyond the voters that the system shard can have, nodes stay its learners.
+    let is_full = status.voters.len() >= VOTERS_MAX;
+    let may_vote = |(id, node): &(&NodeId, &raft::Node)| {
+        !node.replica && !node.reserved && (is_full || status.voters.contains(id))
+    };
+    let nodes = status
+        .members
+        .iter()
+        .filter(may_vote)
+        .map(|(id, _)| *id)
+        .filter(|id| !leaving.contains(id));
+    let is_away = |id: &&NodeId| {
+        **id != status.node && consensus.silence_of(**id).is_none_or(|it| it > AWAY_AFTER)
+    };
+    let away = status.members.keys().filter(is_away).copied().collect();
+    Layout::of(&shards.map(), nodes.collect(), away, config.shards.voters as usize)
+}
+
+fn revise(server: &Server, shards: &Shards, mut plan: Plan) -> Plan {
+    let (map, config) = (shards.map(), server.config.config());
+    plan.splits.retain(|slot| !map.rows.contains_key(slot));
+    if plan.splits.is_empty() {
+        plan.splits = unasked_splits(shards, &map, &config);
+    }
+    if !plan.splits.is_empty() && check_splittable(server).is_err() {
+        plan.splits.clear();
+    }
+    if !map.is_whole() {
+        return plan;
+    }
+    plan.leaving.retain(|node| shards.system.consensus.glance(|it| it.members.contains_key(node)));
+    let layout = layout(shards, &config, &plan.leaving);
+    let is_done =
+        |it: &Move| map.rows.get(&it.shard).is_none_or(|row| it.is_done(&row.voting_nodes()));
+    plan.moving = plan.moving.filter(|it| !is_done(it) && layout.allows(it));
+    if plan.moving.is_none() {
+        let are_sizes_known =
+            plan.splits.is_empty() && map.rows.values().all(|row| row.bytes.is_some());
+        plan.moving =
+            layout.next_move(are_sizes_known && (plan.is_balancing || config.shards.balance));
+        plan.is_balancing &= plan.moving.is_some() || !are_sizes_known || !layout.is_balanced();
+    }
+    plan
+}
+
+/// Those that the settings call for.
+fn unasked_splits(shards: &Shards, map: &Map, config: &Config) -> BTreeSet<u16> {
+    let is_large = |bytes: u64| (1..bytes).contains(&config.shards.split_bytes.0);
+    if !shards.system.current.load().is_split() {
+        let is_large = config.shards.split_bytes.0 > 0 && is_large(shards.stats().data_bytes());
+        return balance::splits(
+            &[0].into(),
+            (config.shards.count as usize).max(1 + usize::from(is_large)),
+        );
+    }
+    let large = map
+        .rows
+        .iter()
+        .filter(|(first, row)| row.bytes.is_some_and(is_large) && row.end - **first > 1);
+    let middles = large.map(|(first, row)| first.midpoint(row.end));
+    middles.take(SHARDS_MAX.saturating_sub(map.rows.len())).collect()
+}
