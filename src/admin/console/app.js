@@ -19,6 +19,7 @@ import migration from "./pages/migration.js";
 import overview from "./pages/overview.js";
 import performance from "./pages/performance.js";
 import settings from "./pages/settings.js";
+import shards from "./pages/shards.js";
 import shell from "./pages/shell.js";
 import slowlog from "./pages/slowlog.js";
 import storage from "./pages/storage.js";
@@ -27,7 +28,7 @@ import users from "./pages/users.js";
 import { button, form, icon, note, problem, select, when } from "./widgets.js";
 
 const CHAPTERS = {
-  Cluster: { overview, topology, members, performance },
+  Cluster: { overview, topology, members, shards, performance },
   Data: { keys, hot, slowlog, clients, shell },
   Upkeep: { storage, backups, migration, settings, users, audit },
 };

@@ -9,6 +9,7 @@ const SAMPLES_MAX = 150;
 export const cluster = polled("cluster", 900);
 export const events = polled("events", 1900);
 export const alerts = polled("alerts", 2900);
+export const shards = polled("shards", 1900);
 
 /** `{time, commands, write, read}`: a rate, and the p99 of the slowest member. */
 export const samples = [];
@@ -24,6 +25,7 @@ export const stats = new Source(async () => {
   return told;
 }, 1900);
 
+export const isSplit = () => shards.value?.shards.length > 1;
 export const stage = (stages, name) => stages.find((it) => it.name === name);
 export const answers = (member) => member.state !== "unreachable";
 export const votes = (member) => member.role === "leader" || member.role === "voter";

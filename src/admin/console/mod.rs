@@ -41,6 +41,7 @@ const FILES: &[(&str, &str)] = files![
     "pages/overview.js",
     "pages/performance.js",
     "pages/settings.js",
+    "pages/shards.js",
     "pages/shell.js",
     "pages/slowlog.js",
     "pages/storage.js",

@@ -1,4 +1,4 @@
-// One node, and a Redis at the port in the last argument: a migration, keys of every type, the shell, users.
+// One node, and a Redis at the port in the last argument: a migration, keys of every type, the shell, users, a split.
 
 import assert from "node:assert/strict";
 import { agree, click, dialog, field, inspect, open, page, play, run, see, urls } from "./browser.mjs";
@@ -132,4 +132,22 @@ async function aUserHasItsRights() {
   await page.getByRole("row", { name: /user ann.*DEL migrated.*NOPERM/ }).waitFor();
 }
 
-await play(aMigration, everyTypeHasItsViewer, namesAreOnlyText, theShell, aUserHasItsRights);
+/** Last of all, for it cannot be undone. */
+async function theClusterIsSplit() {
+  const [keys] = await run(url, "DBSIZE");
+  await open("Shards");
+  await click("Split");
+  await field("Shards in all", dialog).fill("3");
+  await see("A split cannot be undone", dialog);
+  await dialog.getByLabel("to confirm").fill("split");
+  await agree("Split");
+  await page.getByRole("heading", { name: "3 shards" }).waitFor();
+  await inspect("split");
+  await open("Overview");
+  // The shell has left one more in another database.
+  await see(`Keys${keys + 1}in 3 shards`);
+  await open("Backups");
+  await see("cannot be backed up");
+}
+
+await play(aMigration, everyTypeHasItsViewer, namesAreOnlyText, theShell, aUserHasItsRights, theClusterIsSplit);

@@ -17,6 +17,7 @@ const PAGES = {
   Overview: `talus cluster remove ${leader} --url ${url}`,
   Topology: new RegExp(`leads in term \\d+, after node ${leader}`),
   Members: "unreachable",
+  Shards: "0–16383",
   Performance: "HINCRBY",
   Keys: "cart:",
   "Hot and big keys": "cart:7",

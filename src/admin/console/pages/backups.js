@@ -2,10 +2,10 @@
 
 import { ask, now, polled } from "../api.js";
 import { meter } from "../charts.js";
-import { cli } from "../cluster.js";
+import { cli, isSplit } from "../cluster.js";
 import { confirm } from "../dialogs.js";
 import { bytes, capital, count, descending, moment, seconds } from "../format.js";
-import { badge, button, card, note, table, terminal, tiles, when } from "../widgets.js";
+import { badge, button, card, empty, note, table, terminal, tiles, when } from "../widgets.js";
 
 const backup = polled("backup", 4900);
 const jobs = polled("backup/jobs", 1900);
@@ -84,12 +84,17 @@ const unset = ({ message, help }) =>
   card(
     "Backups are not set up",
     null,
-    note(`${capital(message)}: ${help}.`),
+    note(`${capital(message)}${help ? `: ${help}` : ""}.`),
     terminal("talus serve --backup-location s3://BUCKET/talus"),
   );
+
+function view() {
+  if (isSplit()) return card("No backups", null, empty("A cluster with shards cannot be backed up yet."));
+  return !backup.value && backup.error?.code === "conflict" ? unset(backup.error) : when(backup, page);
+}
 
 export default {
   title: "Backups",
   icon: "M3 4h18v5H3zM5 9v11h14V9M10 13h4",
-  view: () => (!backup.value && backup.error?.code === "conflict" ? unset(backup.error) : when(backup, page)),
+  view,
 };

@@ -9,6 +9,8 @@ import { show } from "./keys.js";
 import { TYPES } from "./value.js";
 
 const HOT_MAX = 15;
+/** Of each type, as many as a node keeps. */
+const BIG_MAX = 5;
 
 const name = ({ db, key }) =>
   key == null ? h("em", "hidden") : button(code(key), () => show(db, key), { class: "link" });
@@ -32,9 +34,15 @@ function hot(title, rows, first = KEY_COLUMNS) {
   );
 }
 
-function page(view, nodes) {
+/** A node knows only those of its own shards. Hidden names are told apart by their sizes. */
+function largest(all) {
+  const distinct = grouped(all, (it) => `${it.db} ${it.type} ${it.key ?? it.size}`).map(([first]) => first);
+  return grouped(distinct, (it) => it.type).flatMap((same) => descending(same, (it) => it.size).slice(0, BIG_MAX));
+}
+
+function page(nodes) {
   const [reads, writes] = ["hot_reads", "hot_writes"].map((list) => nodes.flatMap((node) => node[list]));
-  const big = (nodes.find((it) => it.id === view.leader) ?? nodes[0]).big_keys;
+  const big = largest(nodes.flatMap((node) => node.big_keys));
   const prefix = ({ key }) => key.slice(0, key.indexOf(":") + 1);
   const prefixes = hottest(
     [...reads, ...writes].filter((it) => it.key?.includes(":")),
@@ -73,5 +81,5 @@ function page(view, nodes) {
 export default {
   title: "Hot and big keys",
   icon: "M12 2c1 5 7 7 7 13a7 7 0 0 1-14 0c0-2 1-4 2.5-5c0 2 1 3 2 3c0-4 0-8 2.5-11z",
-  view: (view) => when(stats, (nodes) => page(view, nodes)),
+  view: () => when(stats, page),
 };

@@ -6,6 +6,7 @@ import { confirm } from "../dialogs.js";
 import { h } from "../dom.js";
 import { bytes, capital, count, seconds } from "../format.js";
 import { badge, button, card, code, note, problem, table, terminal } from "../widgets.js";
+import { ofSystemShard } from "./shards.js";
 
 const FORCE = { name: "force", type: "checkbox", label: "Even if that is refused to protect the quorum" };
 const learners = (view, but) => view.members.filter((it) => it.role === "learner" && it !== but);
@@ -98,6 +99,7 @@ function actions(member, view) {
 }
 
 const view = (view) => [
+  ofSystemShard("Roles and lag"),
   card(
     "All members",
     button("Add a learner", addLearner),

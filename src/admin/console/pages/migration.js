@@ -1,11 +1,11 @@
 // A live migration from Redis or Valkey, from its start to the cut-over.
 
 import { ask, polled } from "../api.js";
-import { cli } from "../cluster.js";
+import { cli, isSplit } from "../cluster.js";
 import { confirm } from "../dialogs.js";
 import { h } from "../dom.js";
 import { bytes, count, seconds } from "../format.js";
-import { button, card, code, note, problem, terminal, tiles, when } from "../widgets.js";
+import { button, card, code, empty, note, problem, terminal, tiles, when } from "../widgets.js";
 
 const status = polled("migration", 1900);
 const done = () => status.expire();
@@ -107,4 +107,9 @@ function page(it) {
   ];
 }
 
-export default { title: "Migration", icon: "M3 12h12M11 8l4 4-4 4M14 4h7v16h-7", view: () => when(status, page) };
+const view = () =>
+  isSplit()
+    ? card("No migration", null, empty("Only a cluster that has never been split can follow a source."))
+    : when(status, page);
+
+export default { title: "Migration", icon: "M3 12h12M11 8l4 4-4 4M14 4h7v16h-7", view };

@@ -1,9 +1,9 @@
 // How the cluster is, what it does, and what needs a hand.
 
 import { lines } from "../charts.js";
-import { alerts, cli, events, samples, sentence, stage, stats, toneOf } from "../cluster.js";
+import { alerts, cli, events, isSplit, samples, sentence, shards, stage, stats, toneOf } from "../cluster.js";
 import { h } from "../dom.js";
-import { bytes, capital, count, micros, most, percent, rate, sum } from "../format.js";
+import { bytes, capital, count, micros, most, percent, plural, rate, sum } from "../format.js";
 import { badge, card, columns, empty, feed, note, terminal, tiles, when } from "../widgets.js";
 
 const EVENTS_MAX = 8;
@@ -11,7 +11,8 @@ const ALERTS_MAX = 20;
 
 function verdict(view) {
   const { name, leader, term, node, quorum, members } = view;
-  const leads = leader == null ? "nobody leads" : `node ${leader} leads in term ${term}`;
+  const leads =
+    leader == null ? "nobody leads" : `node ${leader} leads${isSplit() ? " the system shard" : ""} in term ${term}`;
   const chip = ({ id, state, role }) => {
     const label = `Node ${id}: ${role}, ${state.replace("_", " ")}`;
     return h("span.chip", { class: `${toneOf(state)} ${role}`, role: "img", title: label, "aria-label": label }, id);
@@ -31,6 +32,15 @@ function verdict(view) {
   );
 }
 
+/** With shards no node need have them all. */
+function keys(members) {
+  if (!isSplit())
+    return [count(most(members, (it) => it.keys)), `${bytes(most(members, (it) => it.disk_bytes))} on disk`];
+  const all = shards.value.shards;
+  const isKnown = all.every((it) => it.keys != null);
+  return [count(isKnown ? sum(all, (it) => it.keys) : null), `in ${plural(all.length, "shard")}`];
+}
+
 function numbers({ members }, nodes = []) {
   const total = (stages) => nodes.map((node) => stage(node[stages], "total")?.recent);
   const [reads, writes] = [total("read_stages"), total("write_stages")];
@@ -48,7 +58,7 @@ function numbers({ members }, nodes = []) {
     ],
     latency("Write p99", writes),
     latency("Read p99", reads),
-    ["Keys", count(most(members, (it) => it.keys)), `${bytes(most(members, (it) => it.disk_bytes))} on disk`],
+    ["Keys", ...keys(members)],
     ["Clients", count(sum(members, (it) => it.load?.clients)), "at all nodes"],
     ["Memory", bytes(most(members, (it) => it.load?.memory_bytes)), "at the fullest node"],
   );

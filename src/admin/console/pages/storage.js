@@ -7,6 +7,7 @@ import { confirm } from "../dialogs.js";
 import { h } from "../dom.js";
 import { bytes, count, percent, plural } from "../format.js";
 import { button, card, columns, nodeSelect, note, table, tiles, when } from "../widgets.js";
+import { ofSystemShard } from "./shards.js";
 
 /** None is the node that serves the console. */
 let chosen = null;
@@ -62,6 +63,7 @@ function page(view, nodes) {
   const { storage } = node;
   const levels = storage.levels.map((it, level) => ({ ...it, level }));
   return [
+    ofSystemShard("Levels, compactions, stalls and the entries of the log"),
     h(
       "div.tools",
       nodeSelect(nodes, node.id, (id) => (chosen = id)),

@@ -6,6 +6,7 @@ import { events, toneOf } from "../cluster.js";
 import { h } from "../dom.js";
 import { clock, count, micros, most } from "../format.js";
 import { badge, button, card, columns, feed, table, when } from "../widgets.js";
+import { ofSystemShard } from "./shards.js";
 
 const HOUR_MS = 3_600_000;
 /** So many members are drawn large, on one ring. */
@@ -150,6 +151,7 @@ function view(present) {
   const recent = (all) => all.filter((it) => it.time_ms > now() - HOUR_MS).slice(-200);
   const term = `Term ${count(shown.term)}${moment == null ? ` · committed ${count(present.committed)}` : ""}`;
   return [
+    ofSystemShard("Leaders, terms and lag"),
     card(
       "Leaders of the last hour",
       moment == null ? badge("live", "good") : button("Back to now", () => (moment = null)),

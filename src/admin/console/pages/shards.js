@@ -1,0 +1,218 @@
+// The shards: which slots each has and where it lives, and the changes of that. Those are answered when they are planned.
+
+import { ask } from "../api.js";
+import { meters } from "../charts.js";
+import { answers, cli, isSplit, shards, toneOf } from "../cluster.js";
+import { confirm } from "../dialogs.js";
+import { h } from "../dom.js";
+import { bytes, capital, count, plural, rate, sum } from "../format.js";
+import { badge, button, card, note, problem, table, when } from "../widgets.js";
+
+const SLOTS = 16_384;
+const SHARDS_MAX = 1024;
+const MOVES_SHOWN = 10;
+
+const done = () => shards.expire();
+const range = ({ first, last }) => `${first}–${last}`;
+const list = (ids) => ids.join(", ") || "–";
+/** Steps of the golden angle keep the colours of any few nodes apart. */
+const colour = (id) => (id == null ? { class: "bad" } : { class: "hue", style: `--hue: ${45 + 137.5 * id}` });
+const marked = (id) => [h("span.dot", colour(id)), ` ${id ?? "none"}`];
+
+const FOR_GOOD = [
+  ["A split cannot be undone", "Shards never merge again."],
+  [
+    "Transactions must stay within a shard",
+    "So must scripts and most commands with several keys: give such keys the same {tag}. MSET and DEL are atomic only within a shard.",
+  ],
+  ["Backups end", "So do exports, migrations, the change feed and replicas of Redis."],
+];
+
+/** The name of the one `field` is that in the request, and that of the flag. */
+const confirmSplit = (title, { name, ...field }, text) =>
+  confirm({
+    title,
+    text,
+    verb: "Split",
+    word: "split",
+    isDangerous: true,
+    done,
+    fields: [{ name, type: "number", required: true, ...field }],
+    preview: () => () => FOR_GOOD.map(([message, help]) => problem({ message, help })),
+    cli: (values) => cli(`cluster split --${name} ${values[name] || "N"}`),
+    act: (values) => ask("POST", "shards/split", { [name]: Number(values[name]) }),
+  });
+
+const splitAll = (planned) =>
+  confirmSplit(
+    "Split the cluster",
+    {
+      name: "shards",
+      label: "Shards in all",
+      min: planned + 1,
+      max: SHARDS_MAX,
+      value: Math.min(2 * planned, SHARDS_MAX),
+    },
+    "The widest are split first, in place. Clients are served meanwhile.",
+  );
+
+const splitOne = ({ first, last }) =>
+  confirmSplit(`Split slots ${range({ first, last })}`, {
+    name: "at",
+    label: "First slot of the new shard",
+    min: first + 1,
+    max: last,
+    value: Math.ceil((first + last) / 2),
+  });
+
+function plan({ shards, moves }) {
+  const shardOf = (move) => shards.find((it) => it.first === move.shard);
+  return [
+    table(
+      "Moves",
+      [
+        ["Slots", (it) => range(shardOf(it))],
+        ["From node", (it) => it.from ?? "–"],
+        ["To node", (it) => it.to ?? "–"],
+        ["Size", (it) => bytes(shardOf(it).bytes), "number"],
+      ],
+      moves,
+      null,
+      MOVES_SHOWN,
+    ),
+    h("p", `${plural(moves.length, "move")}, ${bytes(sum(moves, (it) => it.to && shardOf(it).bytes))} to be copied.`),
+  ];
+}
+
+const balance = () =>
+  confirm({
+    title: "Balance the nodes",
+    verb: "Start",
+    done,
+    text: "Replicas are moved, one at a time, until the nodes have about as much. That can be paused.",
+    preview: async () => {
+      const state = await ask("GET", "shards");
+      if (!state.moves.length) throw { message: "nothing would move", help: "the nodes have about as much" };
+      return () => plan(state);
+    },
+    cli: () => cli("cluster balance --start"),
+    act: () => ask("POST", "shards/balance"),
+  });
+
+const pause = () =>
+  confirm({
+    title: "Pause balancing",
+    verb: "Pause",
+    done,
+    text: "The move that is under way is finished. While the setting shards.balance is on, balancing goes on.",
+    cli: () => cli("cluster balance --pause"),
+    act: () => ask("DELETE", "shards/balance"),
+  });
+
+function move(shard, takers) {
+  const options = (ids) => ids.map((id) => [id, `Node ${id}`]);
+  confirm({
+    title: `Move a replica of slots ${range(shard)}`,
+    verb: "Move",
+    done,
+    text: "The new replica catches up as a learner, and then takes the place of the old one.",
+    fields: [
+      { name: "from", label: "From", options: options(shard.voters) },
+      { name: "to", label: "To", options: options(takers) },
+    ],
+    cli: ({ from, to }) => cli(`cluster move ${shard.first} --from ${from} --to ${to}`),
+    act: ({ from, to }) => ask("POST", "shards/move", { shard: shard.first, from: Number(from), to: Number(to) }),
+  });
+}
+
+function actions(shard, takers) {
+  const others = takers.filter((id) => !shard.voters.includes(id));
+  const offer = (label, onclick) => button(label, onclick, { class: "link", "aria-label": `${label} ${range(shard)}` });
+  return [
+    isSplit() && others.length > 0 && offer("Move", () => move(shard, others)),
+    shard.first < shard.last && offer("Split", () => splitOne(shard)),
+  ];
+}
+
+function bar(all) {
+  const part = (shard) => {
+    const width = (100 * (shard.last + 1 - shard.first)) / SLOTS;
+    const leader = shard.leader == null ? "nobody" : `node ${shard.leader}`;
+    const { class: tone, style = "" } = colour(shard.leader);
+    const title = `Slots ${range(shard)}, led by ${leader}`;
+    return h("span", { class: tone, style: `width: ${width}%; ${style}`, title }, width > 6 && leader);
+  };
+  return h("div.reigns.slots", { role: "img", "aria-label": "The slots by leader, as in the table" }, all.map(part));
+}
+
+function activity({ is_steady, splits, is_balancing, leaving, moving, moves }) {
+  const all = [
+    splits.length > 0 && `${plural(splits.length, "split")} to come`,
+    is_balancing && `balancing: ${plural(moves.length, "move")} left`,
+    moving && `slots from ${moving.shard} are moving`,
+    ...leaving.map((id) => `node ${id} is leaving`),
+  ].filter(Boolean);
+  const rest = is_steady ? badge("steady", "good") : badge("not steady", "warn");
+  return all.length ? all.map((it) => badge(it, "accent")) : rest;
+}
+
+function slots(state, { members }) {
+  const mayTake = (it) => it.role !== "replica" && answers(it) && !state.leaving.includes(it.id);
+  const takers = members.filter(mayTake).map((it) => it.id);
+  const planned = state.shards.length + state.splits.length;
+  const columns = [
+    ["Slots", range],
+    ["Leader", (it) => marked(it.leader)],
+    ["Voters", (it) => list(it.voters)],
+    ["Learners", (it) => list(it.learners)],
+    ["Keys", (it) => count(it.keys), "number"],
+    ["Size", (it) => bytes(it.bytes), "number"],
+    ["Requests a second", (it) => rate(it.requests_per_s), "number"],
+    ["Going on", (it) => capital(it.doing ?? "–"), "text"],
+    ["Actions", (it) => actions(it, takers), "actions"],
+  ];
+  return card(
+    plural(state.shards.length, "shard"),
+    [activity(state), button("Split", () => splitAll(planned), { disabled: planned >= SHARDS_MAX })],
+    bar(state.shards),
+    h("div.scroll", table("Shards", columns, state.shards, null, SHARDS_MAX)),
+    !isSplit() && note("This cluster has never been split: every node has all keys, and one leader orders all writes."),
+  );
+}
+
+function nodes({ shards, is_balancing }, { members }) {
+  const rows = members.map(({ id, state }) => {
+    const held = shards.filter((it) => it.voters.includes(id) || it.learners.includes(id));
+    return { id, state, held, leads: held.filter((it) => it.leader === id).length };
+  });
+  return card(
+    "At each node",
+    isSplit() && (is_balancing ? button("Pause balancing", pause) : button("Balance", balance)),
+    table(
+      "Shards at each node",
+      [
+        ["Node", (it) => marked(it.id)],
+        ["State", (it) => badge(it.state, toneOf(it.state))],
+        meters("Replicas", rows, (it) => it.held.length, count),
+        meters("Leaderships", rows, (it) => it.leads, count),
+        meters("Size", rows, (it) => sum(it.held, (shard) => shard.bytes), bytes),
+      ],
+      rows,
+    ),
+  );
+}
+
+/** For a page of which `what` holds only for the system shard once there are others. */
+export const ofSystemShard = (what) =>
+  isSplit() &&
+  note(
+    `${what} are those of the system shard, which has no keys. The keys are in the `,
+    h("a", { href: "#shards" }, "shards"),
+    ".",
+  );
+
+export default {
+  title: "Shards",
+  icon: "M3 5h18v14H3zM9 5v14M15 5v14",
+  view: (view) => when(shards, (state) => [slots(state, view), nodes(state, view)]),
+};
