@@ -5,9 +5,11 @@
 use super::alerts::Finding;
 use super::backup::{BackupView, Interval};
 use super::commands::{Batch, Replies};
+use super::digest::DigestView;
 use super::migration;
 use super::preflight::Preflight;
 use super::refusal::Refusal;
+use super::shards::{Reshard, ShardsView};
 use super::stats::{Event, Stats};
 use crate::backup::Job;
 use crate::commands::effects::{Page, Watch};
@@ -44,6 +46,12 @@ pub trait AdminBackend: Send + Sync + 'static {
     fn verify(&self, slots: Range<u16>) -> Answer<'_, DigestView>;
     /// Makes this node the only voter of a new cluster, if its own has no quorum and that is `confirmed`.
     fn recover(&self, confirmed: bool) -> Answer<'_, Done>;
+    /// The shards, and what is going on with them.
+    fn shards(&self) -> Answer<'_, ShardsView>;
+
+    /// Changes what is to become of them.
+    fn reshard(&self, asked: Reshard) -> Answer<'_, Done>;
+
     /// How the backups of the cluster are.
     fn backups(&self) -> Answer<'_, BackupView>;
     /// Has a member begin to take one.
@@ -455,7 +463,7 @@ pub struct ClusterFacts {
     pub level: u32,
     /// See `ClusterView`.
     pub commit_p99_us: Option<u64>,
-    /// The set of voters, or two while membership changes.
+    /// The sets of voters: of each shard one, or two while its membership changes.
     pub voter_sets: Vec<Vec<u64>>,
     /// See `ClusterView`.
     pub warnings: Vec<String>,
@@ -538,52 +546,4 @@ pub fn open_members(members: &[MemberView]) -> Option<String> {
             "no password is needed at node {open}, unlike elsewhere; set server.password there, too"
         )
     })
-}
-
-/// The states of all replicas at one log index.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct DigestView {
-    /// The log index.
-    pub index: u64,
-    /// Whether every replica that answered has the same state.
-    pub equal: bool,
-    /// Replicas whose digest is not the one that a majority of the voters has. Without such a majority nobody
-    /// is named.
-    #[serde(default)]
-    pub diverged: Vec<u64>,
-    /// Every member.
-    pub replicas: Vec<ReplicaDigest>,
-}
-
-/// The state of one replica.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct ReplicaDigest {
-    /// The member.
-    pub id: u64,
-    /// 32 hexadecimal digits, if it answered.
-    pub digest: Option<String>,
-    /// Why it did not.
-    pub error: Option<String>,
-}
-
-impl DigestView {
-    /// Compares what the replicas answered; `voter_sets` as in [`ClusterFacts`].
-    pub fn of(index: u64, replicas: Vec<ReplicaDigest>, voter_sets: &[Vec<u64>]) -> DigestView {
-        let mut digests = replicas.iter().filter_map(|replica| replica.digest.as_deref());
-        let first = digests.next();
-        let equal = digests.all(|digest| Some(digest) == first);
-        let has_majority = |digest: &&String| {
-            let alike = replicas.iter().filter(|it| it.digest.as_ref() == Some(digest));
-            let alike: Vec<u64> = alike.map(|replica| replica.id).collect();
-            !voter_sets.is_empty()
-                && voter_sets
-                    .iter()
-                    .all(|voters| Quorum::of(voters, |id| alike.contains(id)).holds())
-        };
-        let right = replicas.iter().filter_map(|it| it.digest.as_ref()).find(has_majority);
-        let differs =
-            |it: &&ReplicaDigest| it.digest.as_ref().zip(right).is_some_and(|(a, b)| a != b);
-        let diverged = replicas.iter().filter(differs).map(|replica| replica.id).collect();
-        DigestView { index, equal, diverged, replicas }
-    }
 }

@@ -27,7 +27,9 @@ impl Preflight {
             |it: &MemberView| it.state.takes_part() && !(is_drain && it.state == State::Drained);
         let before = facts.quorum(there);
         let (goes, comes) = action.votes();
-        for voters in &mut facts.voter_sets {
+        for voters in
+            facts.voter_sets.iter_mut().filter(|it| goes.is_none_or(|id| it.contains(&id)))
+        {
             voters.retain(|id| ![goes, comes].contains(&Some(*id)));
             voters.extend(comes);
         }

@@ -1,10 +1,11 @@
 //! Every path, its handler and its description.
 
-use super::backend::{Action, AdminBackend, ClusterView, DigestView, Done, NewMember};
+use super::backend::{Action, AdminBackend, ClusterView, Done, NewMember};
+use super::digest::DigestView;
 use super::migration::{self, abort_migration, cut_over, start_migration};
 use super::preflight::Preflight;
 use super::refusal::{Code, Refusal};
-use super::{audit, backup, commands, sessions};
+use super::{audit, backup, commands, sessions, shards};
 use crate::config::live::Shown;
 use axum::extract::rejection::{JsonRejection, PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
@@ -52,6 +53,10 @@ pub fn guarded() -> Router<Arc<dyn AdminBackend>> {
         .route("/v1/digest", get(digest))
         .route("/v1/verify", post(verify))
         .route("/v1/recover", post(recover))
+        .route("/v1/shards", get(shards::shards))
+        .route("/v1/shards/split", post(shards::split))
+        .route("/v1/shards/balance", post(shards::balance).delete(shards::pause_balance))
+        .route("/v1/shards/move", post(shards::move_replica))
         .route("/v1/backup", get(backup::backups))
         .route("/v1/backup/jobs", get(backup::backup_jobs).post(backup::begin_backup))
         .route("/v1/backup/schedule", post(backup::schedule_backups))
@@ -102,6 +107,11 @@ pub fn guarded_for_readers() -> Router<Arc<dyn AdminBackend>> {
         digest,
         verify,
         recover,
+        shards::shards,
+        shards::split,
+        shards::balance,
+        shards::pause_balance,
+        shards::move_replica,
         backup::backups,
         backup::backup_jobs,
         backup::begin_backup,

@@ -1,6 +1,8 @@
 //! The router with a backend that records what it is asked.
 
 use super::backend::*;
+use super::digest::ReplicaDigest;
+use super::shards::{Reshard, ShardsView};
 use super::*;
 use crate::commands::effects::{Page, Watch};
 use crate::commands::export::Format;
@@ -136,6 +138,14 @@ impl AdminBackend for Fake {
 
     fn export(&self, _: Reader, _: Format) -> Answer<'_, Export> {
         async { Err(Refusal::new(Code::NoLeader, "no data")) }.boxed()
+    }
+
+    fn shards(&self) -> Answer<'_, ShardsView> {
+        Box::pin(async { Ok(ShardsView::default()) })
+    }
+
+    fn reshard(&self, asked: Reshard) -> Answer<'_, Done> {
+        Box::pin(async move { Ok(Done { message: format!("{asked:?}"), id: None, index: None }) })
     }
 
     fn changes(&self, _: Reader, _: Watch) -> Answer<'_, Page> {
@@ -420,7 +430,7 @@ async fn every_path_is_described() {
     let (_, description) = server.ask("GET /api/openapi.json", "").await;
     let paths = description["paths"].as_object().expect("paths");
     let verbs: usize = paths.values().filter_map(Value::as_object).map(serde_json::Map::len).sum();
-    assert_eq!((paths.len(), verbs), (33, 38));
+    assert_eq!((paths.len(), verbs), (37, 43));
     for path in paths.keys() {
         let path = path.replace("{id}", "3");
         let statuses = [

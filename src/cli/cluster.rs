@@ -5,10 +5,13 @@ use super::change::{Change, Request, request};
 use super::client::Client;
 use super::failure::Failure;
 use super::say;
+use super::shards::{self, Reshard};
 use super::table::{self, Align};
 use super::verify::Verified;
 use crate::admin::Preflight;
-use crate::admin::backend::{ClusterView, DigestView, Done, Health, ReplicaDigest};
+use crate::admin::backend::{ClusterView, Done, Health};
+use crate::admin::digest::{DigestView, ReplicaDigest, ShardDigests};
+use crate::admin::shards::ShardsView;
 use crate::config::Config;
 use crate::migrate::Endpoint;
 use clap::{Args, Subcommand, ValueEnum};
@@ -89,6 +92,10 @@ enum Verb {
     Ready,
     #[command(flatten)]
     Change(Change),
+    /// Show the shards: slots, leaders, replicas, sizes, load, and what is going on
+    Shards,
+    #[command(flatten)]
+    Reshard(Reshard),
     /// Take a snapshot on the node that is asked
     Snapshot,
     /// Compare the states of all replicas at one log index; exits with 1 if they differ
@@ -113,6 +120,8 @@ impl Cluster {
             Verb::Status { watch: None } => self.status(&client, table::status),
             Verb::Health => self.status(&client, |view| view.sentence() + "\n"),
             Verb::Ready => self.ready(&client),
+            Verb::Shards => self.shards(&client, shards::table),
+            Verb::Reshard(asked) => self.reshard(&client, asked),
             Verb::Digest => self.digest(&client),
             Verb::Verify => self.verify(&client),
             Verb::Recover { is_confirmed } => {
@@ -150,6 +159,27 @@ impl Cluster {
         let readiness = client.readiness()?;
         self.print(&readiness, |it| format!("{}\n", it.reason.as_deref().unwrap_or("ready")));
         Ok(if readiness.ready { ExitCode::SUCCESS } else { 1.into() })
+    }
+
+    fn shards(
+        &self,
+        client: &Client,
+        print: fn(&ShardsView) -> String,
+    ) -> Result<ExitCode, Failure> {
+        self.print(&shards::look(client)?, print);
+        Ok(ExitCode::SUCCESS)
+    }
+
+    fn reshard(&self, client: &Client, asked: &Reshard) -> Result<ExitCode, Failure> {
+        match asked.request() {
+            None => self.shards(client, shards::moves),
+            Some((method, path, body)) if asked.waits() => {
+                client.ask::<Done>(method, &path, body)?;
+                self.print(&shards::await_steady(client)?, shards::table);
+                Ok(ExitCode::SUCCESS)
+            }
+            Some(request) => self.act(client, request),
+        }
     }
 
     fn digest(&self, client: &Client) -> Result<ExitCode, Failure> {
@@ -214,7 +244,12 @@ fn digest_table(view: &DigestView) -> String {
         let digest = replica.digest.clone().unwrap_or_else(|| format!("({error})"));
         vec![replica.id.to_string(), digest]
     };
-    let rows = view.replicas.iter().map(row).collect();
+    let print =
+        |replicas: &[ReplicaDigest]| table::print(&COLUMNS, replicas.iter().map(row).collect());
+    let shard = |it: &ShardDigests| {
+        format!("slots from {}, at log index {}:\n{}", it.first, it.index, print(&it.replicas))
+    };
+    let shards: String = view.shards.iter().map(shard).collect();
     let verdict = if view.equal { "equal" } else { "DIFFERENT" };
-    format!("{} {verdict} at log index {}\n", table::print(&COLUMNS, rows), view.index)
+    format!("{}{shards} {verdict} at log index {}\n", print(&view.replicas), view.index)
 }

@@ -21,6 +21,7 @@ mod playground;
 mod pod;
 mod progress;
 mod serve;
+mod shards;
 pub mod startup;
 mod table;
 #[cfg(test)]

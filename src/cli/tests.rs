@@ -66,6 +66,7 @@ fn help_names_values_by_what_they_are() {
         "SECONDS",
         "SHELL",
         "SIZE",
+        "SLOT",
         "TIME",
         "URL",
     ];

@@ -51,7 +51,9 @@ impl Verified {
             self.diverged.push(id);
             self.differences.push(format!("node {id} differs {place}: talus cluster rebuild {id}"));
         }
-        let errors = view.replicas.into_iter().filter_map(|it| Some((it.id, it.error?)));
+        let of_shards = view.shards.into_iter().flat_map(|shard| shard.replicas);
+        let errors =
+            view.replicas.into_iter().chain(of_shards).filter_map(|it| Some((it.id, it.error?)));
         self.not_compared.extend(errors.filter(|(id, _)| !self.diverged.contains(id)));
     }
 

@@ -1,0 +1,182 @@
+//! `talus cluster shards`, `split`, `balance` and `move`.
+
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use serde_json::json;
+use ureq::http::Method;
+
+use super::change::Request;
+use super::client::Client;
+use super::failure::Failure;
+use super::table::{self, Align, known, short, size};
+use crate::admin::shards::{Move, ShardView, ShardsView};
+
+/// Between two looks at what is waited for.
+const PAUSE: Duration = Duration::from_millis(250);
+
+#[derive(Subcommand)]
+pub enum Reshard {
+    /// Split shards in place. They never merge, and from then on a transaction or a script has to stay within one
+    Split {
+        #[command(flatten)]
+        place: Place,
+        #[command(flatten)]
+        patience: Patience,
+    },
+    /// Show the moves after which all nodes have about as much; with --start, make them, one at a time
+    Balance {
+        /// Make them
+        #[arg(long)]
+        start: bool,
+        /// Begin no more of them
+        #[arg(long, conflicts_with = "start")]
+        pause: bool,
+        #[command(flatten)]
+        patience: Patience,
+    },
+    /// Move one replica of a shard to another node
+    Move {
+        /// The first slot of the shard
+        slot: u16,
+        /// The node that gives it up
+        #[arg(long, value_name = "ID")]
+        from: u64,
+        /// The node that gets it
+        #[arg(long, value_name = "ID")]
+        to: u64,
+        #[command(flatten)]
+        patience: Patience,
+    },
+}
+
+#[derive(Args)]
+#[group(required = true, multiple = false)]
+pub struct Place {
+    /// So that there are so many; the widest are split first
+    #[arg(long, value_name = "COUNT")]
+    shards: Option<usize>,
+    /// So that one begins at this slot
+    #[arg(long, value_name = "SLOT")]
+    at: Option<u16>,
+}
+
+#[derive(Args)]
+pub struct Patience {
+    /// Return at once. The cluster goes on with it either way
+    #[arg(long)]
+    no_wait: bool,
+}
+
+impl Reshard {
+    /// What is to be asked of the cluster; nothing if the moves are only shown.
+    pub fn request(&self) -> Option<Request> {
+        Some(match self {
+            Self::Split { place: Place { shards, at }, .. } => (
+                Method::POST,
+                "/v1/shards/split".into(),
+                Some(json!({ "shards": shards, "at": at })),
+            ),
+            Self::Balance { start: true, .. } => (Method::POST, "/v1/shards/balance".into(), None),
+            Self::Balance { pause: true, .. } => {
+                (Method::DELETE, "/v1/shards/balance".into(), None)
+            }
+            Self::Balance { .. } => return None,
+            Self::Move { slot, from, to, .. } => {
+                let asked = Move { shard: *slot, from: Some(*from), to: Some(*to) };
+                (Method::POST, "/v1/shards/move".into(), Some(json!(asked)))
+            }
+        })
+    }
+
+    pub fn waits(&self) -> bool {
+        let (Self::Split { patience, .. }
+        | Self::Balance { patience, .. }
+        | Self::Move { patience, .. }) = self;
+        !patience.no_wait
+    }
+}
+
+pub fn look(client: &Client) -> Result<ShardsView, Failure> {
+    client.ask(Method::GET, "/v1/shards", None)
+}
+
+/// Returns when nothing is left to do. Meanwhile it says what is going on whenever that changes.
+pub fn await_steady(client: &Client) -> Result<ShardsView, Failure> {
+    let mut said = String::new();
+    loop {
+        let view = look(client)?;
+        if view.is_steady {
+            return Ok(view);
+        }
+        let now = activity(&view);
+        if now != said {
+            eprint!("{now}");
+            said = now;
+        }
+        std::thread::sleep(PAUSE);
+    }
+}
+
+pub fn table(view: &ShardsView) -> String {
+    const COLUMNS: [(&str, Align); 7] = [
+        ("SLOTS", Align::Left),
+        ("LEADER", Align::Right),
+        ("VOTERS", Align::Left),
+        ("KEYS", Align::Right),
+        ("SIZE", Align::Right),
+        ("OPS/S", Align::Right),
+        ("STATE", Align::Left),
+    ];
+    table::print(&COLUMNS, view.shards.iter().map(row).collect()) + &activity(view)
+}
+
+fn row(shard: &ShardView) -> Vec<String> {
+    let learners = if shard.learners.is_empty() {
+        String::new()
+    } else {
+        format!(" +{}", list(&shard.learners))
+    };
+    vec![
+        format!("{}-{}", shard.first, shard.last),
+        known(shard.leader, |id| id.to_string()),
+        list(&shard.voters) + &learners,
+        known(shard.keys, short),
+        known(shard.bytes, size),
+        known(shard.requests_per_s, short),
+        shard.doing.clone().unwrap_or_else(|| "steady".into()),
+    ]
+}
+
+fn list(nodes: &[u64]) -> String {
+    nodes.iter().map(u64::to_string).collect::<Vec<_>>().join(",")
+}
+
+/// A line for each thing that is under way.
+fn activity(view: &ShardsView) -> String {
+    let leaderless = view.shards.iter().filter(|shard| shard.leader.is_none()).count();
+    let lines = [
+        (!view.splits.is_empty()).then(|| format!("splits to come: {}", view.splits.len())),
+        (!view.leaving.is_empty())
+            .then(|| format!("nodes that are leaving: {}", list(&view.leaving))),
+        view.moving
+            .map(|it| format!("{}; moves to balance: {}", describe(view, &it), view.moves.len())),
+        (leaderless > 0).then(|| format!("shards without a leader: {leaderless}")),
+    ];
+    lines.into_iter().flatten().map(|line| format!(" {line}\n")).collect()
+}
+
+/// What `balance` would do.
+pub fn moves(view: &ShardsView) -> String {
+    if view.moves.is_empty() {
+        return "the nodes have about as much; nothing would move\n".into();
+    }
+    let lines: String = view.moves.iter().map(|it| describe(view, it) + "\n").collect();
+    format!("{lines}moves: {}; `talus cluster balance --start` makes them\n", view.moves.len())
+}
+
+fn describe(view: &ShardsView, it: &Move) -> String {
+    let shard = view.shards.iter().find(|shard| shard.first == it.shard);
+    let (last, bytes) = shard.map_or((it.shard, None), |shard| (shard.last, shard.bytes));
+    format!("slots {}-{last} ({}): {it}", it.shard, known(bytes, size))
+}
