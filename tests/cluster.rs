@@ -83,6 +83,8 @@ mod rolling;
 mod scripts;
 #[path = "cluster/settings.rs"]
 mod settings;
+#[path = "cluster/shards.rs"]
+mod shards;
 #[path = "cluster/sources.rs"]
 mod sources;
 #[path = "cluster/stats.rs"]

@@ -117,7 +117,8 @@ fn a_cluster_is_founded_with_a_snapshot() {
     let ((source, file), dir) = (saved(&program), tempfile::tempdir().unwrap());
     let dirs = ["founder", "other"].map(|name| dir.path().join(name));
     let import = format!("import rdb {file} --data-dir {}", dirs[0].display());
-    assert_eq!(run(&import).0, 0);
+    let (code, text) = run(&import);
+    assert_eq!(code, 0, "{text}");
     assert!(run(&import).1.contains("has data already"));
     let cluster = Cluster::start_in(&dirs, &[]);
     assert_same(&source, &cluster.nodes[1]);
