@@ -9,12 +9,12 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use resp::Reply;
-use storage::{Store, View};
+use storage::{Store, View, slot_of};
 use tokio::time::sleep;
 
 use crate::history::{Action, History, SharedHistory};
 use crate::journal::note;
-use crate::node::Parts;
+use crate::parts::{Parts, Replica};
 use crate::power;
 
 /// Lists, in pairs that transactions append to.
@@ -33,12 +33,13 @@ pub struct Client {
     pub rng: StdRng,
     /// It waits up to so long between two requests.
     pub pause_ms: u64,
+    reads: usize,
 }
 
 impl Client {
     /// A client with its own seed.
     pub fn new(parts: Arc<Parts>, history: SharedHistory, seed: u64, pause_ms: u64) -> Self {
-        Self { parts, history, rng: StdRng::seed_from_u64(seed), pause_ms }
+        Self { parts, history, rng: StdRng::seed_from_u64(seed), pause_ms, reads: 0 }
     }
 
     /// Writes and reads until it is told to stop, or its node dies.
@@ -55,23 +56,19 @@ impl Client {
 
     async fn write(&mut self) {
         let action = self.action();
-        let id = self.history.lock().begin(self.parts.node, action.clone());
+        let id = self.history.lock().begin(self.parts.boot.node, action.clone());
         let Some(item) = self.item(&action, id).await else {
             return self.history.lock().refused(id);
         };
-        let answer = match self.parts.router.submit(&[item], None) {
-            Ok(answer) => answer.await.map(|mut replies| replies.remove(0)),
-            Err(busy) => Ok(Reply::Error(busy)),
-        };
+        let answer = self.parts.write(&item).await;
         if !power::is_on() {
             return; // Nobody hears it.
         }
         let mut history = self.history.lock();
-        match answer.ok().map(numbers) {
-            Some(Ok(numbers)) => history.done(id, &numbers),
-            Some(Err(text)) if text.starts_with("UNCERTAIN") => history.unknown(id),
-            Some(Err(_)) => history.refused(id),
-            None => history.unknown(id),
+        match numbers(answer) {
+            Ok(numbers) => history.done(id, &numbers),
+            Err(text) if text.starts_with("UNCERTAIN") => history.unknown(id),
+            Err(_) => history.refused(id),
         }
     }
 
@@ -107,9 +104,10 @@ impl Client {
 
     /// WATCH, GET, and what is between MULTI and EXEC.
     async fn extension(&mut self, key: &str, element: &str) -> Option<Item> {
-        let version = self.state().await?.view(0, 0).version(key.as_bytes()).expect("a version");
+        let version =
+            self.state_with(key).await?.view(0, 0).version(key.as_bytes()).expect("a version");
         sleep(Duration::from_millis(self.rng.random_range(0..=5))).await;
-        let value = get(&self.state().await?.view(0, 0), key).unwrap_or_default() + element;
+        let value = get(&self.state_with(key).await?.view(0, 0), key).unwrap_or_default() + element;
         let watch = Watch { db: 0, key: Bytes::copy_from_slice(key.as_bytes()), version };
         Some(transaction(
             vec![watch],
@@ -117,47 +115,59 @@ impl Client {
         ))
     }
 
-    /// The state of this node once it holds whatever was acknowledged before now.
-    async fn state(&self) -> Option<Arc<Store>> {
-        let is_there = self.parts.consensus.read_index().await.is_ok() && power::is_on();
-        is_there.then(|| self.parts.current.load_full())
+    /// The latest state that has a key, if this node has a replica of that.
+    async fn state_with(&self, key: &str) -> Option<Arc<Store>> {
+        let replica = self.parts.replica(self.parts.shard_of(slot_of(key.as_bytes())))?;
+        latest(&replica).await.filter(|store| has(store, key))
     }
 
-    /// A linearizable read of everything, in one state.
+    /// A linearizable read of everything that a replica takes for its own, in one state. Those of
+    /// the node take turns.
     async fn read(&mut self) {
-        let begun = note!("client of {} reads", self.parts.node);
-        if self.state().await.is_some() {
-            self.look(begun);
+        let begun = note!("client of {} reads", self.parts.boot.node);
+        let replicas = self.parts.replicas();
+        self.reads += 1;
+        if let Some(store) = latest(&replicas[self.reads % replicas.len()]).await {
+            look(&mut self.history.lock(), &store, begun);
         }
     }
+}
 
-    /// Holds what this node shows against what anyone knows who asks since `begun`.
-    pub fn look(&self, begun: u64) {
-        let store = self.parts.current.load_full();
-        let view = store.view(0, 0);
-        let text = |key: &&str| get(&view, key).unwrap_or_default();
-        let mut history = self.history.lock();
-        let lists: Vec<(String, String)> =
-            LISTS.iter().map(|key| ((*key).to_owned(), text(key))).collect();
-        history.saw_lists(begun, &lists);
-        for key in COUNTERS {
-            history.saw_counter(begun, key, text(&key).parse().unwrap_or(0));
-        }
-        for key in REGISTERS {
-            let value = get(&view, key).map(|value| value.parse().expect("a number"));
-            history.saw_register(begun, key, value);
-        }
-    }
+/// The state of a replica once it holds whatever was acknowledged before now.
+async fn latest(replica: &Replica) -> Option<Arc<Store>> {
+    let is_there = replica.consensus.read_index().await.is_ok() && power::is_on();
+    is_there.then(|| replica.current.load_full())
+}
 
-    /// What counters say at the end.
-    pub fn check_counters(&self) {
-        let store = self.parts.current.load_full();
-        let view = store.view(0, 0);
-        for key in COUNTERS {
-            let number = get(&view, key).map_or(0, |text| text.parse().expect("a number"));
-            self.history.lock().check_counter(key, number);
-        }
+fn has(store: &Store, key: &str) -> bool {
+    store.slots().contains(&slot_of(key.as_bytes()))
+}
+
+/// Holds what a state shows against what anyone knows who asks since `begun`.
+pub fn look(history: &mut History, store: &Store, begun: u64) {
+    let (view, is_here) = (store.view(0, 0), |key: &&str| has(store, key));
+    let text = |key| get(&view, key).unwrap_or_default();
+    let lists = LISTS.into_iter().filter(is_here).map(|key| (key.to_owned(), text(key)));
+    history.saw_lists(begun, &Vec::from_iter(lists));
+    for key in COUNTERS.into_iter().filter(is_here) {
+        history.saw_counter(begun, key, text(key).parse().unwrap_or(0));
     }
+    for key in REGISTERS.into_iter().filter(is_here) {
+        let value = get(&view, key).map(|value| value.parse().expect("a number"));
+        history.saw_register(begun, key, value);
+    }
+}
+
+/// What a state says at the end: of its counters, and of how many keys it has.
+pub fn check_counts(history: &History, store: &Store) {
+    let (view, is_here) = (store.view(0, 0), |key: &&str| has(store, key));
+    for key in COUNTERS.into_iter().filter(is_here) {
+        let number = get(&view, key).map_or(0, |text| text.parse().expect("a number"));
+        history.check_counter(key, number);
+    }
+    let keys = LISTS.into_iter().chain(COUNTERS).chain(REGISTERS).filter(is_here);
+    let found = keys.filter_map(|key| get(&view, key)).count() as u64;
+    assert_eq!(view.key_count(), found, "keys in {:?}", store.slots());
 }
 
 fn request(words: &[&str]) -> Request {

@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use raft::NodeId;
+use parking_lot::Mutex;
+use raft::{Consensus, NodeId};
 use rand::RngExt;
 use rand::seq::{IndexedRandom, IteratorRandom};
+use talus::keyspace::Keyspace;
 
 use crate::journal::note;
 use crate::network::Latency;
@@ -15,7 +17,7 @@ use crate::power::Supply;
 use crate::world::{Change, World, member};
 
 /// How often something happens relative to the rest, its name, and what it does.
-type Fault = (u32, &'static str, fn(&mut World));
+pub type Fault = (u32, &'static str, fn(&mut World));
 
 /// What can happen.
 const ALL: [Fault; 16] = [
@@ -40,9 +42,16 @@ const ALL: [Fault; 16] = [
 impl World {
     /// Lets something happen.
     pub fn happen(&mut self) {
-        let total = ALL.iter().map(|(weight, _, _)| weight).sum();
+        self.draw(&ALL);
+        if self.common.plan.is_some() {
+            self.draw(&crate::shards::FAULTS);
+        }
+    }
+
+    fn draw(&mut self, faults: &[Fault]) {
+        let total = faults.iter().map(|(weight, _, _)| weight).sum();
         let mut at = self.rng.random_range(0..total);
-        for (weight, name, fault) in ALL {
+        for (weight, name, fault) in faults.iter().copied() {
             if at < weight {
                 note!("fault: {name}");
                 *self.faults.entry(name).or_default() += 1;
@@ -65,6 +74,11 @@ impl World {
             ("shard/CURRENT", 5),
         ];
         let (begins, most) = *SPANS.choose(&mut self.rng).expect("some");
+        self.doom_at(id, begins, most);
+    }
+
+    /// The same within so many changes from the next one at a place.
+    pub fn doom_at(&mut self, id: NodeId, begins: &str, most: u64) {
         let supply = Supply::of(self.rng.random_range(0..=most), begins);
         if let Some(node) = self.nodes.get_mut(&id) {
             node.die_amid_files(supply);
@@ -118,7 +132,8 @@ fn crash_all(world: &mut World) {
     world.nodes.values_mut().for_each(Node::start);
 }
 
-fn restart(world: &mut World) {
+/// Whoever is off starts.
+pub fn restart(world: &mut World) {
     let off = world.nodes.values_mut().filter(|node| !node.is_on());
     off.for_each(Node::start);
 }
@@ -134,7 +149,8 @@ fn one_way(world: &mut World) {
     world.network.cut(one.iter().flat_map(|a| other.iter().map(move |b| (*a, *b))));
 }
 
-fn heal(world: &mut World) {
+/// All nodes run and reach each other, unless they are off.
+pub fn heal(world: &mut World) {
     world.network.heal();
     world.nodes.values_mut().for_each(|node| node.is_paused = false);
 }
@@ -178,7 +194,7 @@ fn clock(world: &mut World) {
 
 fn transfer(world: &mut World) {
     let Some(leader) = world.leader() else { return };
-    let Some(node) = world.nodes.get(&leader.node) else { return };
+    let Some(node) = world.nodes.get(&leader.consensus.node()) else { return };
     let consensus = leader.consensus.clone();
     node.spawn(async move {
         let moved = consensus.transfer_leader(None).await;
@@ -189,7 +205,7 @@ fn transfer(world: &mut World) {
 /// The leader is asked for another membership. Whether it comes about is up to it.
 fn change_members(world: &mut World) {
     let Some(leader) = world.leader() else { return };
-    let Some(node) = world.nodes.get(&leader.node) else { return };
+    let Some(node) = world.nodes.get(&leader.consensus.node()) else { return };
     let consensus = leader.consensus.clone();
     let status = consensus.status();
     let changes = Arc::clone(&world.changes);
@@ -197,18 +213,7 @@ fn change_members(world: &mut World) {
     let voter = status.voters.iter().copied().choose(&mut world.rng);
     let what = world.rng.random_range(0..5);
     match (what, learner, voter) {
-        (0 | 1, None, _) if status.members.len() < 6 => node.spawn(async move {
-            let Ok(id) = consensus.allocate_node_id().await else { return };
-            changes.lock().push(Change::Joined(id));
-            for _ in 0..5 {
-                let added = consensus.add_learner(id, member(id)).await;
-                note!("added {id}: {added:?}");
-                if added.is_ok() {
-                    return;
-                }
-                tokio::time::sleep(Duration::from_millis(100)).await;
-            }
-        }),
+        (0 | 1, None, _) if status.members.len() < 6 => node.spawn(join(consensus, changes)),
         (0..=2, Some(id), _) => node.spawn(async move {
             let promoted = consensus.promote(id, false).await;
             note!("promoted {id}: {promoted:?}");
@@ -217,13 +222,30 @@ fn change_members(world: &mut World) {
             let demoted = consensus.demote(id, false).await;
             note!("demoted {id}: {demoted:?}");
         }),
-        (_, _, Some(id)) if status.voters.len() > 2 => node.spawn(async move {
-            let removed = consensus.remove(id, false).await;
-            note!("removed {id}: {removed:?}");
-            if removed.is_ok() {
-                changes.lock().push(Change::Removed(id));
-            }
-        }),
+        // With shards a node would have to give up its replicas first.
+        (_, _, Some(id)) if status.voters.len() > 2 && world.common.plan.is_none() => {
+            node.spawn(async move {
+                let removed = consensus.remove(id, false).await;
+                note!("removed {id}: {removed:?}");
+                if removed.is_ok() {
+                    changes.lock().push(Change::Removed(id));
+                }
+            })
+        }
         _ => {}
+    }
+}
+
+/// A leader adds a new node as a learner.
+pub async fn join(consensus: Consensus<Keyspace>, changes: Arc<Mutex<Vec<Change>>>) {
+    let Ok(id) = consensus.allocate_node_id().await else { return };
+    changes.lock().push(Change::Joined(id));
+    for _ in 0..5 {
+        let added = consensus.add_learner(id, member(id)).await;
+        note!("added {id}: {added:?}");
+        if added.is_ok() {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }

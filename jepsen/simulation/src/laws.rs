@@ -7,24 +7,65 @@
 //! * What is committed stays as it is, and whoever leads has it (leader completeness).
 //! * What was durable when the power failed is there afterwards.
 //! * States at the same place are the same.
+//!
+//! These hold in each shard by itself, among its members. And of shards with data:
+//! * No state from the place of a split on has the slots of the child.
+//! * A replica that has run is never made again, and none comes to a node after a later one.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use openraft::EntryPayload;
 use parking_lot::Mutex;
-use raft::NodeId;
 use raft::types::{Entry, LeaderId, LogId, Vote};
+use raft::{NodeId, ShardId, generation_of, node_of};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::journal::note;
 
-/// Laws that all nodes of a run share.
+/// Laws that all members of a shard share.
 pub type SharedLaws = Arc<Mutex<Laws>>;
 
-/// What is known of all nodes.
+/// Those of all shards.
+#[derive(Clone, Default)]
+pub struct AllLaws(Arc<Mutex<BTreeMap<ShardId, SharedLaws>>>);
+
+impl AllLaws {
+    /// Those of one.
+    pub fn of(&self, shard: ShardId) -> SharedLaws {
+        let name = shard.first_slot().map_or_else(String::new, |_| format!("shard {shard}: "));
+        let new = || Arc::new(Mutex::new(Laws { name, ..Laws::default() }));
+        Arc::clone(self.0.lock().entry(shard).or_insert_with(new))
+    }
+
+    /// A replica of a shard has these slots after entry `applied`. A child goes on counting where
+    /// its parent has split, so places can be compared between them.
+    pub fn serves(&self, shard: ShardId, applied: u64, slots: &Range<u16>) {
+        for (other, laws) in self.0.lock().iter().filter(|(other, _)| **other != shard) {
+            let has_it = other.first_slot().is_some_and(|first| slots.contains(&first));
+            assert!(
+                !has_it || laws.lock().born.is_none_or(|born| applied < born),
+                "shard {shard} serves {slots:?} after entry {applied}, and so does shard {other}"
+            );
+        }
+    }
+
+    /// A figure of all of them together.
+    pub fn sum(&self, figure: impl Fn(&Laws) -> usize) -> usize {
+        self.0.lock().values().map(|laws| figure(&laws.lock())).sum()
+    }
+}
+
+/// What is known of all members of a shard.
 #[derive(Default)]
 pub struct Laws {
+    /// How its lines in the journal begin.
+    name: String,
+    /// The place of the split that has made it.
+    born: Option<u64>,
+    /// The members that have run, and whether each was deleted.
+    replicas: BTreeMap<NodeId, bool>,
     logs: BTreeMap<NodeId, Log>,
     /// By place and leader.
     entries: BTreeMap<(u64, LeaderId), Fingerprint>,
@@ -90,7 +131,7 @@ impl Laws {
         let log = self.logs.entry(node).or_default();
         assert!(Some(vote) >= log.promised, "node {node} promised {:?}, then {vote}", log.promised);
         log.promised = Some(vote);
-        note!("node {node} promises {vote}");
+        note!("{}node {node} promises {vote}", self.name);
         if vote.committed && vote.leader_id.node_id == node {
             self.leads(node, vote.leader_id);
         }
@@ -128,7 +169,7 @@ impl Laws {
             log.entries.insert(index, leader_id);
         }
         if let (Some(first), Some(last)) = (entries.first(), entries.last()) {
-            note!("node {node} appends {}..={}", first.log_id.index, last.log_id);
+            note!("{}node {node} appends {}..={}", self.name, first.log_id.index, last.log_id);
         }
     }
 
@@ -140,7 +181,7 @@ impl Laws {
             let committed = self.committed.get(&index).map(|committed| committed.leader);
             assert!(committed != Some(leader), "node {node} cuts off {index}, which is committed");
         }
-        note!("node {node} cuts off from {next}");
+        note!("{}node {node} cuts off from {next}", self.name);
     }
 
     /// A node removes the entries up to `id`.
@@ -148,7 +189,12 @@ impl Laws {
         let log = self.logs.entry(node).or_default();
         log.entries = log.entries.split_off(&(id.index + 1));
         log.purged = log.purged.max(id.index);
-        note!("node {node} purges up to {}", id.index);
+        // What a child has of its parent is of no term.
+        if id.leader_id.term == 0 {
+            let born = *self.born.get_or_insert(id.index);
+            assert!(born == id.index, "node {node} begins after {id}, others after {born}");
+        }
+        note!("{}node {node} purges up to {}", self.name, id.index);
     }
 
     /// A node knows that everything up to `id` is committed.
@@ -169,10 +215,36 @@ impl Laws {
 
     /// A node has this state after entry `applied`.
     pub fn state(&mut self, node: NodeId, applied: u64, digest: [u8; 16]) {
-        let last = self.committed.last_key_value().map_or(0, |(index, _)| *index);
+        let last = self.committed.keys().next_back().copied().or(self.born).unwrap_or(0);
         assert!(applied <= last, "node {node} has applied {applied}, only {last} is committed");
         let (other, known) = *self.digests.entry(applied).or_insert((node, digest));
         assert!(known == digest, "nodes {other} and {node} differ after entry {applied}");
+    }
+
+    /// A replica of a shard with data starts, with the files of an earlier start or without.
+    pub fn runs(&mut self, member: NodeId, has_run: bool) {
+        let is_later = |other: &&NodeId| node_of(**other) == node_of(member) && **other > member;
+        let later = self.replicas.keys().find(is_later);
+        assert!(later.is_none(), "{}node {member} runs after {later:?}", self.name);
+        let is_reborn = self.replicas.insert(member, false).is_some_and(|gone| gone || !has_run);
+        assert!(!is_reborn, "{}node {member} was made again", self.name);
+        note!("{}node {member} runs", self.name);
+    }
+
+    /// It was deleted.
+    pub fn deleted(&mut self, member: NodeId) {
+        self.replicas.insert(member, true);
+        note!("{}node {member} is deleted", self.name);
+    }
+
+    /// How many replicas have come by a move.
+    pub fn arrivals(&self) -> usize {
+        self.replicas.keys().filter(|member| generation_of(**member) > 0).count()
+    }
+
+    /// How many were deleted.
+    pub fn deletions(&self) -> usize {
+        self.replicas.values().filter(|is_deleted| **is_deleted).count()
     }
 
     /// How many elections were won.

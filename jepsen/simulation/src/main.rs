@@ -8,8 +8,10 @@
 //! and `files.c` for what makes it the same run each time. Consensus with its log, the connections between
 //! nodes, the router, sessions and keyspace are the server's own, byte for byte as they are built.
 //!
-//! * `machine`, `network`, `disk`, `power`: what nodes run on. `node`: its parts, and its death.
+//! * `machine`, `network`, `disk`, `power`: what nodes run on. `node`: its life and death.
+//! * `parts`: what it runs. `host`, `lead`: what it does for shards with data.
 //! * `world`: a run. `faults`: what happens in it. `clients`: who uses it meanwhile.
+//! * `shards`: the runs in which the cluster splits, and replicas move.
 //! * `laws`, `history`: what must hold, at every step and for every client. `journal`: the trace.
 
 mod clients;
@@ -18,12 +20,16 @@ mod disk;
 mod driver;
 mod faults;
 mod history;
+mod host;
 mod journal;
 mod laws;
+mod lead;
 mod machine;
 mod network;
 mod node;
+mod parts;
 mod power;
+mod shards;
 mod watched;
 mod world;
 

@@ -65,18 +65,3 @@ fn set(text: &str) {
 fn shown() -> String {
     read_link(LINK).expect("files.c tells").to_string_lossy().into_owned()
 }
-
-/// What a node was doing when its power failed at a place among its files.
-pub fn amid(place: &str, serves: bool) -> &'static str {
-    const KNOWN: [(&str, &str); 4] = [
-        ("elsewhere", "log"),
-        ("/snapshots/building", "build"),
-        ("/incoming", "receive"),
-        ("/snapshots", "snapshots"),
-    ];
-    if !serves {
-        return "start";
-    }
-    let known = KNOWN.iter().find(|(part, _)| place.contains(part));
-    known.map_or("install", |(_, what)| what)
-}

@@ -8,18 +8,20 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use raft::log::WalOptions;
-use raft::{Node as Member, NodeId, Options, Role, Status};
+use raft::{Node as Member, NodeId, Options, ShardId, Status};
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 use tempfile::TempDir;
 
-use crate::clients::Client;
+use crate::clients::{self, Client};
 use crate::history::SharedHistory;
 use crate::journal::{self, note};
-use crate::laws::SharedLaws;
+use crate::laws::{AllLaws, Laws};
 use crate::network::{Latency, Network};
-use crate::node::{Common, Node, Parts};
+use crate::node::{Common, Node};
+use crate::parts::{Parts, Replica};
+use crate::shards;
 
 /// The cluster must be at rest so long after everything was mended.
 const REST_MAX: Duration = Duration::from_secs(60);
@@ -39,9 +41,8 @@ pub struct World {
     /// Losses of power in the middle of something, by what it was.
     amid: BTreeMap<&'static str, u64>,
     plan: Plan,
-    common: Common,
+    pub common: Common,
     history: SharedHistory,
-    laws: SharedLaws,
     /// The lives of nodes whose clients were started.
     served: BTreeSet<(NodeId, u64)>,
     /// Nothing fails any more, and who is off starts.
@@ -81,7 +82,7 @@ impl Plan {
     }
 }
 
-fn common(rng: &mut StdRng, laws: &SharedLaws, network: &Network) -> Common {
+fn common(seed: u64, rng: &mut StdRng, network: &Network) -> Common {
     let pick = |rng: &mut StdRng, from: &[u64]| *from.choose(rng).expect("some");
     let options = Options {
         append_entries_max: pick(rng, &[2, 16, 1024]),
@@ -105,8 +106,9 @@ fn common(rng: &mut StdRng, laws: &SharedLaws, network: &Network) -> Common {
         ..WalOptions::default()
     };
     let sync_us = pick(rng, &[0, 3_000, 40_000]);
-    let (network, laws, installs) = (network.clone(), Arc::clone(laws), Arc::default());
-    Common { network, laws, options, wal, sync_us, installs }
+    let (network, laws, installs) = (network.clone(), AllLaws::default(), Arc::default());
+    let plan = shards::are_in(seed).then(Arc::default);
+    Common { network, laws, plan, options, wal, sync_us, installs }
 }
 
 impl World {
@@ -116,8 +118,7 @@ impl World {
         let plan = Plan::draw(seed, &mut rng);
         let usual_us = *[300, 2_000, 20_000].choose(&mut rng).expect("some");
         let network = Network::new(rng.random(), Latency { usual_us, rare_us: 20 * usual_us });
-        let laws = SharedLaws::default();
-        let common = common(&mut rng, &laws, &network);
+        let common = common(seed, &mut rng, &network);
         let mut world = Self {
             rng,
             network,
@@ -128,7 +129,6 @@ impl World {
             plan,
             common,
             history: SharedHistory::default(),
-            laws,
             served: BTreeSet::new(),
             is_mended: false,
             dir: directory(),
@@ -145,7 +145,7 @@ impl World {
             world.nodes.values().all(|node| node.parts().is_some())
         });
         let first = &self.nodes[&1];
-        let consensus = first.parts().expect("it has started").consensus.clone();
+        let consensus = first.parts().expect("it has started").system.consensus.clone();
         first.spawn(async move { consensus.initialize(members).await.expect("is founded") });
         // What is lost before that was never a cluster.
         self.until(Duration::from_secs(10), "to be founded", |world| world.leader().is_some());
@@ -168,7 +168,13 @@ impl World {
             self.run_until(until);
             self.happen();
         }
+        if self.common.plan.is_some() {
+            self.move_replicas();
+        }
         self.mend();
+        // Whoever still waits for an answer gets one, or gives up.
+        self.run_until(Instant::now() + PATIENCE);
+        self.until(REST_MAX, "to do what is planned", Self::has_done_its_plan);
         self.come_to_rest();
         self.check_end();
     }
@@ -238,7 +244,7 @@ impl World {
         }
         for node in self.nodes.values() {
             let Some(parts) = node.parts() else { continue };
-            if !self.served.insert((parts.node, parts.life)) {
+            if !self.served.insert((node.id, parts.boot.life)) {
                 continue;
             }
             for _ in 0..self.plan.clients {
@@ -251,21 +257,29 @@ impl World {
 
     /// Compares the states of nodes.
     fn look(&mut self) {
-        for node in self.nodes.values().filter(|node| !node.is_paused) {
-            let Some(parts) = node.parts() else { continue };
-            if parts.consensus.applied() > 0 && self.rng.random_bool(0.3) {
-                let digest = parts.current.load_full().digest().expect("a digest");
-                self.laws.lock().state(node.id, parts.consensus.applied(), digest);
+        let running = self.nodes.values().filter(|node| !node.is_paused).filter_map(Node::parts);
+        for replica in running.flat_map(|parts| parts.replicas()) {
+            if replica.consensus.applied() > 0 && self.rng.random_bool(0.3) {
+                self.compare(&replica);
             }
         }
+    }
+
+    fn compare(&self, replica: &Replica) {
+        let (consensus, store) = (&replica.consensus, replica.current.load());
+        let (shard, applied) = (consensus.shard(), consensus.applied());
+        let digest = store.digest().expect("a digest");
+        self.common.laws.of(shard).lock().state(consensus.node(), applied, digest);
+        self.common.laws.serves(shard, applied, &store.slots());
     }
 
     fn until(&mut self, limit: Duration, what: &str, mut is_so: impl FnMut(&Self) -> bool) {
         let end = Instant::now() + limit;
         while !is_so(self) {
             if Instant::now() >= end {
-                let shown: Vec<Status> =
-                    self.parts().iter().map(|parts| parts.consensus.status()).collect();
+                let replicas = self.parts().into_iter().flat_map(|parts| parts.replicas());
+                let shown: Vec<(ShardId, Status)> =
+                    replicas.map(|it| (it.consensus.shard(), it.consensus.status())).collect();
                 panic!("waited {limit:?} for the cluster {what}: {shown:#?}");
             }
             self.run_until(end.min(Instant::now() + Duration::from_millis(20)));
@@ -277,10 +291,21 @@ impl World {
         self.nodes.values().filter_map(Node::parts).collect()
     }
 
-    /// The node that leads, as far as it knows.
-    pub fn leader(&self) -> Option<Arc<Parts>> {
-        let leads = |parts: &Arc<Parts>| parts.consensus.status().role == Role::Leader;
-        self.parts().into_iter().filter(leads).max_by_key(|parts| parts.consensus.status().term)
+    /// The replicas of a shard that run.
+    pub fn replicas(&self, shard: ShardId) -> Vec<Arc<Replica>> {
+        self.parts().iter().filter_map(|parts| parts.replica(shard)).collect()
+    }
+
+    /// The one that leads, as far as it knows.
+    pub fn leader_of(&self, shard: ShardId) -> Option<Arc<Replica>> {
+        let leaders =
+            self.replicas(shard).into_iter().filter(|it| it.consensus.status().is_leader());
+        leaders.max_by_key(|it| it.consensus.status().term)
+    }
+
+    /// That of the system shard.
+    pub fn leader(&self) -> Option<Arc<Replica>> {
+        self.leader_of(ShardId::SYSTEM)
     }
 
     /// From now on nothing fails.
@@ -295,15 +320,13 @@ impl World {
 
     /// Every node that is a member has everything, and nothing more comes.
     fn come_to_rest(&mut self) {
-        // Whoever still waits for an answer gets one, or gives up.
-        self.run_until(Instant::now() + PATIENCE);
         let mut last = 0;
         self.until(REST_MAX, "to come to rest", |world| {
             let Some(leader) = world.leader() else { return false };
             let status = leader.consensus.status();
-            let rests = |parts: &Arc<Parts>| parts.consensus.applied() == status.last_log;
+            let rests = |parts: &Arc<Parts>| parts.system.consensus.applied() == status.last_log;
             let members = world.parts().into_iter();
-            let mut members = members.filter(|it| status.members.contains_key(&it.node));
+            let mut members = members.filter(|it| status.members.contains_key(&it.boot.node));
             let at_rest = !status.is_joint() && members.all(|parts| rests(&parts));
             let stays = std::mem::replace(&mut last, status.last_log) == status.last_log;
             at_rest && stays
@@ -314,12 +337,12 @@ impl World {
         let leader = self.leader().expect("there is one");
         let members = leader.consensus.status().members;
         let begun = note!("the end");
-        for parts in self.parts().into_iter().filter(|it| members.contains_key(&it.node)) {
-            let digest = parts.current.load_full().digest().expect("a digest");
-            self.laws.lock().state(parts.node, parts.consensus.applied(), digest);
-            let client = Client::new(parts, Arc::clone(&self.history), 0, 0);
-            client.look(begun);
-            client.check_counters();
+        let members = self.parts().into_iter().filter(|it| members.contains_key(&it.boot.node));
+        for replica in members.flat_map(|parts| parts.replicas()) {
+            self.compare(&replica);
+            let (mut history, store) = (self.history.lock(), replica.current.load());
+            clients::look(&mut history, &store, begun);
+            clients::check_counts(&history, &store);
         }
     }
 
@@ -327,14 +350,18 @@ impl World {
     pub fn report(&self) -> String {
         let (events, hash) = journal::so_far();
         let [done, refused, unknown, reads] = self.history.lock().counts();
-        let laws = self.laws.lock();
+        let laws = &self.common.laws;
         format!(
             "hash {hash:016x} events {events} ms {} entries {} elections {} installs {} \
+             shards {} arrivals {} deletions {} \
              writes {done} refused {refused} unknown {unknown} reads {reads} amid {:?} faults {:?}",
             journal::elapsed_ms(),
-            laws.entries(),
-            laws.elections(),
+            laws.sum(Laws::entries),
+            laws.sum(Laws::elections),
             self.common.installs.load(Ordering::Relaxed),
+            laws.sum(|_| 1),
+            laws.sum(Laws::arrivals),
+            laws.sum(Laws::deletions),
             self.amid,
             self.faults
         )

@@ -13,11 +13,12 @@ fn said(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-fn hold(words: &[&str]) {
+fn hold(words: &[&str]) -> String {
     let output = simulate(words);
     let said = said(&output);
     println!("{said}");
     assert!(output.status.success(), "{said}");
+    said
 }
 
 /// Always the same seeds: what fails here fails again, on a faster machine too. The first are run
@@ -29,8 +30,18 @@ fn seeds_hold() {
 }
 
 #[test]
+fn seeds_with_shards_hold() {
+    let said = hold(&["--first", "1000000", "--seeds", "8", "--verbose"]);
+    for amid in ["birth or deletion", "roster"] {
+        assert!(said.contains(amid), "no power has failed amid {amid}");
+    }
+    let has_moved = |run: &str| run.contains("arrivals") && !run.contains("arrivals 0");
+    assert!(said.lines().any(has_moved), "no replica has moved");
+}
+
+#[test]
 fn a_seed_is_always_the_same_run() {
-    for seed in ["1", "2", "3"] {
+    for seed in ["1", "2", "3", "1000001"] {
         let run =
             || said(&Command::new(PROGRAM).env("TALUS_SIMULATION_SEED", seed).output().unwrap());
         let first = run();
