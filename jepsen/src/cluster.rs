@@ -38,13 +38,14 @@ mod queue;
 mod repair;
 mod sampler;
 pub mod server;
+pub mod shards;
 mod socket;
 mod target;
 pub(crate) mod tool;
 pub mod trace;
 pub mod wal;
 
-pub use sampler::{Role, Sample, Samples};
+pub use sampler::{Role, Sample};
 
 use crate::check::crashes;
 use crate::client::IMPOSSIBLE;
@@ -54,8 +55,6 @@ use node::Node;
 use sampler::Sampler;
 use target::Site;
 
-/// The shard that every cluster has, and that is meant where a server names none.
-pub const FIRST_SHARD: u32 = 0;
 const START_MAX: Duration = Duration::from_secs(60);
 /// How long a node may take to end when it is asked to.
 pub const TERM_MAX: Duration = Duration::from_secs(20);
@@ -98,6 +97,8 @@ pub enum Disk {
 pub struct Options {
     /// How many nodes.
     pub nodes: u32,
+    /// Into how many shards it is split when all are there; `None` if it is to remain one group.
+    pub shards: Option<u32>,
     /// Where they run.
     pub mode: Mode,
     /// What they are.
@@ -239,7 +240,8 @@ impl Cluster {
         let all: Vec<u32> = (1..=self.nodes()).collect();
         all.iter().try_for_each(|node| self.launch(*node))?;
         self.wait_ready(&all, deadline)?;
-        self.settle(deadline)
+        self.settle(deadline)?;
+        self.spread()
     }
 
     /// Moves the calling thread to where clients are.
@@ -267,14 +269,14 @@ impl Cluster {
         (self.network.address(node), self.shared.options.target.http_port()).into()
     }
 
-    /// Who leads the first shard, as the nodes say; it may have changed by now.
+    /// Who leads, or leads the system shard, as the nodes say; it may have changed by now.
     pub fn leader(&self) -> Option<u32> {
-        self.sampler.as_ref()?.leader(FIRST_SHARD)
+        self.sampler.as_ref()?.leader()
     }
 
     /// Who led, as each node said ten times a second, with times since `began`.
-    pub fn roles(&self, began: Instant) -> Samples {
-        self.sampler.as_ref().map_or_else(Samples::new, |sampler| sampler.samples(began))
+    pub fn roles(&self, began: Instant) -> Vec<Sample> {
+        self.sampler.as_ref().map_or_else(Vec::new, |sampler| sampler.samples(began))
     }
 
     /// What each node has said, over all its starts, and how those ended that have.

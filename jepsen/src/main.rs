@@ -97,6 +97,9 @@ struct Common {
     /// The binary that nodes begin as in runs with the fault upgrade
     #[arg(long, value_name = "PATH")]
     previous: Option<PathBuf>,
+    /// Shards that a cluster begins with; the fault split makes more
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=64))]
+    shards: u32,
     /// Nodes speak TLS with each other; what they need is made for each run
     #[arg(long, value_enum)]
     tls: Option<Tls>,
@@ -173,7 +176,7 @@ struct Tabulate {
 enum Which {
     /// Three minutes, with the self-test
     Smoke,
-    /// Well over an hour, with runs of etcd, which keeps its promise, and Sentinel, which does not
+    /// Some two hours, with runs of etcd, which keeps its promise, and Sentinel, which does not
     Full,
 }
 
@@ -288,6 +291,7 @@ impl Common {
             workload: &ROWS[0],
             nemeses: Vec::new(),
             nodes: 3,
+            shards: self.shards,
             seconds: 0,
             seed,
             dir: whole(&out)?,

@@ -27,12 +27,13 @@ mod members;
 mod plan;
 mod processes;
 mod room;
+mod shards;
 mod snapshots;
 mod twin;
 mod upgrade;
 
 pub use effect::{Effect, Until, install};
-pub use fault::{Churn, Clock, Cost, Damage, Fault, Partition, Snapshots, Who, listed};
+pub use fault::{Churn, Clock, Cost, Damage, Fault, Partition, Reshard, Snapshots, Who, listed};
 pub use plan::{Plan, Step};
 
 /// Names of all faults.
@@ -83,6 +84,14 @@ fn means(fault: &str) -> Option<Means> {
         "fsync-error" | "slow-fsync" => Some(Means::Traces),
         "delay" => Some(Means::Queues),
         _ => None,
+    }
+}
+
+/// Why a fault cannot be had in a cluster that `has_shards`, or in one that has none.
+pub fn unfit(fault: &str, has_shards: bool) -> Option<&'static str> {
+    match has_shards {
+        true => (fault == "crawl").then_some("nodes do not tell how long the log of a shard is"),
+        false => Reshard::named(fault).map(|_| "it needs --shards, or the fault split"),
     }
 }
 

@@ -28,7 +28,7 @@ mod tests;
 
 use crate::check::{Finding, Verdict, availability, coverage, crashes};
 use crate::cluster::server::Identity;
-use crate::cluster::{Cluster, FIRST_SHARD, Problem, Samples};
+use crate::cluster::{Cluster, Problem, Sample};
 use crate::history::{History, Recorder};
 use crate::nemesis::Plan;
 use crate::report::tally::Figures;
@@ -125,6 +125,7 @@ pub fn run(asked: &Config, stop: &AtomicBool) -> Result<Outcome, Failure> {
         phases: clock.laps,
         findings,
         skipped,
+        unjudged: config.unjudged(),
         ..Summary::new(command::of(asked))
     };
     conclude(&config, &ran, &mut summary)
@@ -153,7 +154,7 @@ impl Clock {
 struct Remains {
     history: History,
     logs: Vec<(u32, String)>,
-    roles: Samples,
+    roles: Vec<Sample>,
     /// What is to be said of the phases.
     findings: Vec<Finding>,
 }
@@ -173,7 +174,10 @@ fn play(
     clock.lap("setup");
     let began = Instant::now();
     let recorder = Recorder::new(BufWriter::new(file));
-    let workload = (config.workload.make)();
+    let mut workload = (config.workload.make)();
+    if cluster.options().has_shards() {
+        workload.keep_to_slots();
+    }
     let stage = Stage { config, cluster: &cluster, workload: &*workload, recorder: &recorder };
     let findings = stage.play(plan, stop, clock);
     let (logs, roles) = (cluster.logs(), cluster.roles(began));
@@ -197,7 +201,7 @@ fn judge(config: &Config, ran: &Remains) -> Vec<Finding> {
 /// Writes the report, and throws away what nobody will look at.
 fn conclude(config: &Config, ran: &Remains, summary: &mut Summary) -> Result<Outcome, Failure> {
     ran.history.write_edn(&mut BufWriter::new(File::create(config.dir.join("history.edn"))?))?;
-    let figures = report::write(&config.dir, &ran.history, &ran.roles[&FIRST_SHARD], summary)?;
+    let figures = report::write(&config.dir, &ran.history, &ran.roles, summary)?;
     if summary.verdict == Verdict::Valid {
         let _ = fs::remove_dir_all(config.nodes_dir());
     }

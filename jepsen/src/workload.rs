@@ -59,6 +59,9 @@ pub type Performed = Result<Value, Trouble>;
 
 /// What clients do.
 pub trait Workload: Send + Sync {
+    /// From now on it sends nothing that shards refuse. Most never do.
+    fn keep_to_slots(&mut self) {}
+
     /// Writes what must be there first. It may be done twice.
     fn prepare(&self, _seat: &mut Seat<'_>) -> Result<(), Trouble> {
         Ok(())
@@ -236,6 +239,11 @@ impl Row {
     /// A workload by its name.
     pub fn named(name: &str) -> Option<&'static Self> {
         ROWS.iter().find(|row| row.name == name)
+    }
+
+    /// Why it cannot be run where there are shards.
+    pub fn needs_one_shard(&self) -> Option<&'static str> {
+        (self.name == "watch").then_some("a cluster with shards has no change feed")
     }
 
     /// Everything that can be said of a history of this workload from the history alone.

@@ -42,6 +42,7 @@ fn options(mode: Mode, dir: &Path) -> Option<Options> {
     let has_disks = mode == Mode::Namespaces && no_disks.is_empty();
     Some(Options {
         nodes: 3,
+        shards: None,
         mode,
         target: Target::Talus(talus.into()),
         binaries: Vec::new(),
@@ -93,7 +94,7 @@ fn a_leader_whom_nobody_hears_is_replaced(mode: Mode) {
     cluster.wait_ready(&[1, 2, 3], Instant::now()).unwrap();
     let follows = || {
         let roles = cluster.roles(begun);
-        let last = roles[&0].iter().rev().find(|sample| sample.node == old).unwrap();
+        let last = roles.iter().rev().find(|sample| sample.node == old).unwrap();
         (last.role, last.leader) == (Role::Follower, cluster.leader())
     };
     eventually("the old leader does not follow", follows);

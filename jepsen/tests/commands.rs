@@ -104,6 +104,7 @@ fn talus(dir: &Path) -> Option<Cluster> {
     };
     let options = Options {
         nodes: 1,
+        shards: None,
         mode: Mode::Loopback,
         target: Target::Talus(talus.into()),
         binaries: Vec::new(),

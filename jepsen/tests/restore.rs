@@ -112,6 +112,7 @@ fn what_was_acknowledged_up_to_an_index_is_restored_and_nothing_after_it() {
     let backups = dir.path().join("backups");
     let options = Options {
         nodes: NODES,
+        shards: None,
         mode: Mode::Loopback,
         target: Target::Talus(talus.clone().into()),
         binaries: Vec::new(),

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::json;
 
 use super::{Case, Finding, faults, leadership, shape};
-use crate::cluster::Samples;
+use crate::cluster::Sample;
 use crate::history::{History, Kind, Operation, Value};
 
 /// What has to be seen.
@@ -21,7 +21,7 @@ pub struct Expected {
     /// Whether a node has to be sent a snapshot.
     pub installs: bool,
     /// Where it can be seen who leads: what nodes said about it.
-    pub roles: Samples,
+    pub roles: Option<Vec<Sample>>,
     /// How many of each operation have to succeed.
     pub operations_min: u64,
 }
@@ -48,10 +48,8 @@ pub fn check(history: &History, expected: &Expected) -> Finding {
         if expected.installs {
             installs(history, case);
         }
-        for (shard, roles) in &expected.roles {
-            let before = case.doubts.len();
+        if let Some(roles) = &expected.roles {
             leadership::check(history, roles, expected.nodes, case);
-            case.doubts[before..].iter_mut().for_each(|it| *it = format!("shard {shard}: {it}"));
         }
         Ok(())
     })

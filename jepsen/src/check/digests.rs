@@ -7,7 +7,6 @@ use std::collections::HashMap;
 
 use super::shape::{self, Odd};
 use super::{Case, Finding};
-use crate::cluster::FIRST_SHARD;
 use crate::history::{History, Operation, Value};
 
 /// Checks operations `digest`.
@@ -38,7 +37,7 @@ fn compare<'a>(digest: &Operation<'a>, seen: &mut Seen<'a>, case: &mut Case) -> 
     let mut compared = 0;
     for replica in shape::list(digest, digest.value())? {
         let (node, index, hash, shard) = match shape::list(digest, replica)? {
-            [node, index, hash] => (node, index, hash, FIRST_SHARD.into()),
+            [node, index, hash] => (node, index, hash, 0),
             [node, index, hash, shard] => (node, index, hash, shape::int(digest, shard)?),
             _ => return Err(shape::odd(digest, &format!("{replica} where a digest belongs"))),
         };

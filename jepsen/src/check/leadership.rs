@@ -24,7 +24,7 @@ const REST_NS: u64 = 3_000_000_000;
 /// They make members anew, and those have no vote at first.
 const CHANGE_MEMBERS: &[&str] = &["member", "replace", "wipe", "torn-tail"];
 
-/// Looks at who led one shard in a cluster of so many nodes.
+/// Looks at who led in a cluster of so many nodes.
 pub(super) fn check(history: &History, samples: &[Sample], nodes: u32, case: &mut Case) {
     let roles = Roles::of(samples);
     let mut terms: Vec<u64> =

@@ -111,11 +111,11 @@ impl<'a> Seat<'a> {
         addresses[self.node as usize - 1]
     }
 
-    /// A read that any node answers which serves at all.
+    /// A read that any node answers which serves at all; where there are shards, it takes them all.
     pub fn probe(&mut self) -> Result<(), Trouble> {
         let answered = match self.etcd() {
             Some(etcd) => etcd.get("probe").map(drop),
-            None => self.redis().and_then(|client| client.read(&["GET", "probe"])).map(drop),
+            None => self.redis().and_then(|client| client.read(&["DBSIZE"])).map(drop),
         };
         answered.inspect_err(|_| self.client = None)
     }

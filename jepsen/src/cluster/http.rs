@@ -6,8 +6,6 @@ use std::time::Duration;
 use serde_json::Value;
 use ureq::Agent;
 
-use super::FIRST_SHARD;
-
 /// What every node of a cluster of Talus wants to be shown below `/v1`.
 pub const TOKEN: &str = "jepsen";
 
@@ -60,16 +58,6 @@ pub fn metric(text: &str, name: &str) -> Option<f64> {
     text.lines().find_map(value)
 }
 
-/// The shards for which there is a metric, each with what follows the metric's name. Without a label it
-/// is the first.
-pub fn shards<'a>(text: &'a str, name: &str) -> Vec<(u32, &'a str)> {
-    let shard = |line: &'a str| match line.strip_prefix(name)?.split(' ').next()? {
-        "" | "{}" => Some((FIRST_SHARD, "")),
-        label => Some((label.strip_prefix("{shard=\"")?.strip_suffix("\"}")?.parse().ok()?, label)),
-    };
-    text.lines().filter_map(shard).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -80,7 +68,5 @@ mod tests {
         assert_eq!(metric(text, "talus_raft_leads"), Some(1.0));
         assert_eq!(metric(text, "term"), Some(12.0));
         assert_eq!(metric(text, "talus_raft"), None);
-        assert_eq!(shards(text, "talus_raft_leads"), [(0, "")]);
-        assert_eq!(shards("leads{shard=\"7\"} 1\n", "leads"), [(7, "{shard=\"7\"}")]);
     }
 }

@@ -74,7 +74,10 @@ impl Cluster {
     pub fn settle(&self, deadline: Instant) -> Result<(), Problem> {
         let mut starts = vec![0; self.spare() as usize + 1];
         retry(deadline, || self.settle_once(&mut starts))?;
-        self.note_members(crashes::SETTLED);
+        // Replicas of shards may go on moving.
+        if !self.options().has_shards() {
+            self.note_members(crashes::SETTLED);
+        }
         Ok(())
     }
 
@@ -90,7 +93,7 @@ impl Cluster {
         if let Some(node) = all.iter().find(|node| !self.is_ready(**node, &agent)) {
             return Err(self.blame(*node, "is not ready"));
         }
-        self.sampler.as_ref().map_or(Ok(()), Sampler::expect_leaders)
+        self.sampler.as_ref().map_or(Ok(()), Sampler::expect_leader)
     }
 
     /// Starts the node if it is down, from nothing if it refuses to start or was removed.
@@ -132,6 +135,9 @@ impl Cluster {
             }
         }
         self.node(spare)?.wipe()?;
+        if self.options().has_shards() {
+            self.keep_leaving()?;
+        }
         let members = self.members()?;
         let voters = members.iter().filter(|member| member.votes());
         if voters.count() == all.len() && members.len() == all.len() {

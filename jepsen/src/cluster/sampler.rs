@@ -1,4 +1,4 @@
-//! Who leads each shard, as each node says, ten times a second.
+//! Who leads, as each node says, ten times a second. Where there are shards, that is of the system shard.
 //!
 //! Each node has a thread of its own, so that one that does not answer hides no other.
 
@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 
 use super::target::Standing;
-use super::{FIRST_SHARD, Problem, Shared, http};
+use super::{Problem, Shared, http};
 use crate::cluster::network::Network;
 
 const PERIOD: Duration = Duration::from_millis(100);
@@ -54,12 +54,6 @@ pub struct Sample {
     pub leader: Option<u32>,
 }
 
-/// What was said of each shard. The first is always among them.
-pub type Samples = BTreeMap<u32, Vec<Sample>>;
-
-type Shards = BTreeMap<u32, Seen>;
-
-/// Of one shard.
 #[derive(Debug, Default)]
 struct Seen {
     samples: Vec<(Instant, Sample)>,
@@ -72,7 +66,7 @@ struct Seen {
 /// The threads that ask.
 #[derive(Debug)]
 pub struct Sampler {
-    seen: Arc<Mutex<Shards>>,
+    seen: Arc<Mutex<Seen>>,
     stop: Arc<AtomicBool>,
     threads: Vec<JoinHandle<()>>,
 }
@@ -84,8 +78,7 @@ impl Sampler {
         network: &Arc<Network>,
         nodes: u32,
     ) -> Result<Self, Problem> {
-        let seen = Mutex::new(Shards::from([(FIRST_SHARD, Seen::default())]));
-        let (seen, stop) = (Arc::new(seen), Arc::new(AtomicBool::new(false)));
+        let (seen, stop) = Default::default();
         let mut sampler = Self { seen, stop, threads: Vec::new() };
         for node in 1..=nodes {
             let (seen, stop) = (Arc::clone(&sampler.seen), Arc::clone(&sampler.stop));
@@ -103,28 +96,24 @@ impl Sampler {
         Ok(sampler)
     }
 
-    /// Who leads a shard: of those who say so, the one of the newest term.
-    pub fn leader(&self, shard: u32) -> Option<u32> {
-        self.seen.lock().get(&shard)?.leading().max().map(|(.., node)| node)
+    /// Who leads: of those who say so, the one of the newest term.
+    pub fn leader(&self) -> Option<u32> {
+        self.seen.lock().leading().max().map(|(.., node)| node)
     }
 
-    /// Fails unless of each shard one node says that it leads.
-    pub fn expect_leaders(&self) -> Result<(), Problem> {
-        self.seen.lock().iter().try_for_each(|(shard, seen)| match seen.leading().count() {
+    /// Fails unless one node says that it leads.
+    pub fn expect_leader(&self) -> Result<(), Problem> {
+        match self.seen.lock().leading().count() {
             1 => Ok(()),
-            count => Err(Problem::new(format!("shard {shard}"), format!("{count} nodes lead"))),
-        })
+            count => Err(Problem::new("the cluster", format!("{count} nodes lead"))),
+        }
     }
 
     /// Everything that was said, with times since `began`.
-    pub fn samples(&self, began: Instant) -> Samples {
+    pub fn samples(&self, began: Instant) -> Vec<Sample> {
         let since = |at: Instant| at.saturating_duration_since(began).as_nanos() as u64;
         let timed = |(at, it): &(Instant, Sample)| Sample { time: since(*at), ..*it };
-        let shards = self.seen.lock();
-        shards
-            .iter()
-            .map(|(shard, seen)| (*shard, seen.samples.iter().map(timed).collect()))
-            .collect()
+        self.seen.lock().samples.iter().map(timed).collect()
     }
 }
 
@@ -135,20 +124,14 @@ impl Drop for Sampler {
     }
 }
 
-fn watch(shared: &Shared, node: u32, address: Ipv4Addr, seen: &Mutex<Shards>, stop: &AtomicBool) {
+fn watch(shared: &Shared, node: u32, address: Ipv4Addr, seen: &Mutex<Seen>, stop: &AtomicBool) {
     let agent = http::agent(PATIENCE);
     while !stop.load(Ordering::Relaxed) {
         let begun = Instant::now();
-        let standings = shared.options.target.standings(&agent, address);
-        note(&mut seen.lock(), node, &standings);
+        let standing = shared.options.target.standing(&agent, address);
+        seen.lock().note(node, standing);
         std::thread::sleep(PERIOD.saturating_sub(begun.elapsed()));
     }
-}
-
-/// A node is down in the shards of which it says nothing.
-fn note(shards: &mut Shards, node: u32, standings: &BTreeMap<u32, Standing>) {
-    standings.keys().for_each(|shard| _ = shards.entry(*shard).or_default());
-    shards.iter_mut().for_each(|(shard, seen)| seen.note(node, standings.get(shard).copied()));
 }
 
 impl Seen {
@@ -194,16 +177,6 @@ fn role(standing: Option<Standing>) -> Role {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn each_shard_has_its_own_leader_and_terms() {
-        let mut shards = Shards::new();
-        let says = |leads, term| Standing { leads, has_leader: true, votes: true, term };
-        note(&mut shards, 1, &[(0, says(true, 3)), (5, says(false, 9))].into());
-        note(&mut shards, 2, &[(0, says(false, 3)), (5, says(true, 9))].into());
-        let leaders = |shard| Vec::from_iter(shards[&shard].leading().map(|(.., node)| node));
-        assert_eq!([0, 5].map(leaders), [[1], [2]]);
-    }
 
     #[test]
     fn who_has_no_vote_is_a_learner_whether_it_knows_a_leader_or_not() {

@@ -4,7 +4,6 @@
 //! Beside Talus there are two whose behaviour is known, to check the harness: Redis with Sentinel
 //! loses writes in a partition, etcd does not.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -15,7 +14,7 @@ use std::time::Duration;
 use ureq::Agent;
 
 use super::http::{self, Request, TOKEN};
-use super::{FIRST_SHARD, Target, tool};
+use super::{Target, tool};
 
 /// Where a node runs, and with whom.
 #[derive(Debug, Clone)]
@@ -36,7 +35,7 @@ pub struct Site {
     pub replica: bool,
 }
 
-/// What a node says of itself in one shard.
+/// What a node says of itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Standing {
     /// Whether it leads.
@@ -89,14 +88,11 @@ impl Target {
         }
     }
 
-    /// Asks the node at `address` how it stands, by shard; in none if it does not answer.
-    pub fn standings(&self, agent: &Agent, address: Ipv4Addr) -> BTreeMap<u32, Standing> {
+    /// Asks the node at `address` how it stands; `None` if it does not answer.
+    pub fn standing(&self, agent: &Agent, address: Ipv4Addr) -> Option<Standing> {
         let at = |port| SocketAddr::from((address, port));
         let names = match self {
-            Self::Sentinel => {
-                let standing = redis_standing(at(self.client_port()));
-                return standing.map(|it| (FIRST_SHARD, it)).into_iter().collect();
-            }
+            Self::Sentinel => return redis_standing(at(self.client_port())),
             Self::Talus(_) => [
                 "talus_raft_leads",
                 "talus_raft_leader_known",
@@ -106,20 +102,14 @@ impl Target {
             // It does not tell its term here; of two leaders the newer cannot be told. All vote.
             Self::Etcd => ["etcd_server_is_leader", "etcd_server_has_leader", "", ""],
         };
-        let asked = http::ask(agent, at(self.http_port()), "/metrics", &Request::Get);
-        let (_, text) = asked.unwrap_or_default();
-        let standing = |(shard, label): (u32, &str)| {
-            let metric = |name| http::metric(&text, &format!("{name}{label}"));
-            let [leads, has_leader, term, votes] = names.map(metric);
-            let standing = Standing {
-                leads: leads? > 0.0,
-                has_leader: has_leader? > 0.0,
-                term: term.unwrap_or_default() as u64,
-                votes: votes.is_none_or(|votes| votes > 0.0),
-            };
-            Some((shard, standing))
-        };
-        http::shards(&text, names[0]).into_iter().filter_map(standing).collect()
+        let (_, text) = http::ask(agent, at(self.http_port()), "/metrics", &Request::Get).ok()?;
+        let [leads, has_leader, term, votes] = names.map(|name| http::metric(&text, name));
+        Some(Standing {
+            leads: leads? > 0.0,
+            has_leader: has_leader? > 0.0,
+            term: term.unwrap_or_default() as u64,
+            votes: votes.is_none_or(|votes| votes > 0.0),
+        })
     }
 
     /// Whether clients can be sent to the node, which is one of `nodes`.

@@ -89,13 +89,20 @@ impl Command {
     fn request(&self, group: &[u8], rng: &mut dyn Rng) -> Vec<Word> {
         let mut words = Vec::new();
         if !self.writes || rng.random_ratio(1, 3) {
-            words.extend(["EVAL", SCRIPT, "1", "other:checksum"].map(Word::from));
+            words.extend(
+                ["EVAL", SCRIPT, "1", &format!("{}checksum", prefix(group))].map(Word::from),
+            );
         }
         words.extend(self.name.split(|byte| *byte == b'|').map(Word::from));
         let mut request = Request { words, group, rng };
         request.add_all(list(&self.arguments));
         request.words
     }
+}
+
+/// How the keys of a group begin. They meet in transactions, so they are of one slot.
+fn prefix(group: &[u8]) -> String {
+    format!("{{other:{}}}", group.escape_ascii())
 }
 
 fn names_key(arguments: &Reply) -> bool {
@@ -164,7 +171,7 @@ impl Request<'_> {
     fn word(&mut self, kind: &[u8]) -> String {
         let number = self.rng.random_range(0..10_u64);
         match kind {
-            b"key" => format!("other:{}:{}", self.group.escape_ascii(), number % 3),
+            b"key" => format!("{}{}", prefix(self.group), number % 3),
             b"double" => format!("{number}.5"),
             b"unix-time" => (4_200_000_000 + number).to_string(),
             b"string" if self.rng.random_ratio(1, 3) => {

@@ -56,16 +56,14 @@ fn watch(cluster: &Cluster, cost: Cost, begun: Instant, until: &Until<'_>) -> Ou
             }
             Some(_) => {}
         }
-        for samples in cluster.roles(begun).values() {
-            if let [old, .., new] = terms(samples)[..] {
-                return suffers(format!("the leader of term {old} was followed by that of {new}"));
-            }
+        if let [old, .., new] = terms(&cluster.roles(begun))[..] {
+            return suffers(format!("the leader of term {old} was followed by that of {new}"));
         }
     }
     Ok(())
 }
 
-/// The terms in which somebody has led a shard, after the time from which samples count.
+/// The terms in which somebody has led, after the time from which samples count.
 fn terms(samples: &[Sample]) -> Vec<u64> {
     let led = samples.iter().filter(|sample| sample.time > 0 && sample.role == Role::Leader);
     let mut terms: Vec<u64> = led.map(|sample| sample.term).collect();
@@ -105,33 +103,37 @@ fn command(words: &[&str]) -> Vec<u8> {
 /// What is sent at once.
 fn requests(cost: Cost) -> Vec<u8> {
     const MEGABYTE: usize = 1 << 20;
+    // Of one slot, so that shards take them together.
+    const A: &str = "{costly}a";
+    const B: &str = "{costly}b";
+    const X: &str = "{costly}x";
     let mut bytes = command(&["SELECT", DB]);
     let mut say = |words: &[&str]| encode(words, &mut bytes);
     let text = |length: usize| -> String {
         (0..length).map(|_| char::from(b'a' + rand::random::<u8>() % 16)).collect()
     };
     let set = |say: &mut dyn FnMut(&[&str]), length| {
-        ["a", "b"].into_iter().for_each(|key| say(&["SET", key, &text(length)]));
+        [A, B].into_iter().for_each(|key| say(&["SET", key, &text(length)]));
     };
     match cost {
         Cost::Transaction => {
             set(&mut say, 5000);
             say(&["MULTI"]);
-            say(&["SET", "x", "2"]);
-            (0..300).for_each(|_| say(&["LCS", "a", "b", "LEN"]));
+            say(&["SET", X, "2"]);
+            (0..300).for_each(|_| say(&["LCS", A, B, "LEN"]));
             say(&["EXEC"]);
         }
         Cost::Reads => {
             set(&mut say, 2000);
-            (0..3000).for_each(|_| say(&["LCS", "a", "b", "LEN"]));
+            (0..3000).for_each(|_| say(&["LCS", A, B, "LEN"]));
         }
         Cost::Values => {
             let value = text(MEGABYTE);
-            (0..8).for_each(|_| say(&["MSET", "a", &value, "b", &value, "c", &value, "d", &value]));
+            (0..8).for_each(|_| say(&["MSET", A, &value, B, &value, "c", &value, "d", &value]));
         }
         Cost::Bits => {
             set(&mut say, 4 * MEGABYTE);
-            (0..100).for_each(|_| say(&["BITOP", "XOR", "x", "a", "b"]));
+            (0..100).for_each(|_| say(&["BITOP", "XOR", X, A, B]));
         }
         Cost::Keys => {
             many_keys(&mut say);

@@ -11,6 +11,7 @@ use super::ballast;
 use super::effect::{Effect, Installed, Outcome, all, each, resolve};
 use super::fault::{Damage, Who};
 use crate::cluster::http::Request;
+use crate::cluster::shards::Shard;
 use crate::cluster::trace::Sync;
 use crate::cluster::{Cluster, Problem, disk, wal};
 use crate::wait::retry_for;
@@ -112,13 +113,18 @@ pub(super) fn torn_tail<'a>(
 fn within_minority(cluster: &Cluster, nodes: &[u32]) -> Outcome {
     let is_lost = |node: u32| cluster.node(node).is_ok_and(|node| node.is_damaged());
     let lost = (1..=cluster.nodes()).filter(|node| nodes.contains(node) || is_lost(*node)).count();
-    if lost > (cluster.nodes() as usize - 1) / 2 {
+    let voters = cluster.options().voters() as usize;
+    if lost > (voters - 1) / 2 {
         return Err(Problem::new("damage", "with those damaged before they are a majority"));
     }
     // Of those that begin anew some may have to wait for their votes.
     if cluster.members()?.iter().filter(|member| member.votes()).count() < cluster.nodes() as usize
     {
         return Err(Problem::new("damage", "not every node has a vote"));
+    }
+    let lacks_voters = |shard: &Shard| shard.voters.len() < voters;
+    if cluster.options().has_shards() && cluster.shards()?.shards.iter().any(lacks_voters) {
+        return Err(Problem::new("damage", "not every shard has all its voters"));
     }
     Ok(())
 }

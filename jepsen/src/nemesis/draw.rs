@@ -4,7 +4,7 @@ use rand::RngExt;
 use rand::rngs::ChaCha8Rng;
 use rand::seq::{IndexedRandom, SliceRandom};
 
-use super::fault::{Churn, Clock, Cost, Damage, Fault, Partition, Snapshots, Who};
+use super::fault::{Churn, Clock, Cost, Damage, Fault, Partition, Reshard, Snapshots, Who};
 use super::room;
 use crate::cluster::network::Way;
 
@@ -42,6 +42,8 @@ pub enum Install {
 /// Whom one cycle may break.
 pub struct Scope {
     all: Vec<u32>,
+    /// So many may be broken, and every key has a majority. Of shards that is less than a minority of all.
+    spare: usize,
     liveness: bool,
     /// In liveness mode: the minority that is broken in this cycle, whatever breaks it.
     victims: Vec<u32>,
@@ -55,24 +57,24 @@ pub struct Scope {
 }
 
 impl Scope {
-    /// The budget of one cycle.
-    pub fn new(nodes: u32, liveness: bool, rng: &mut ChaCha8Rng) -> Self {
+    /// The budget of one cycle, where each key has at least so many `voters`.
+    pub fn new(nodes: u32, voters: u32, liveness: bool, rng: &mut ChaCha8Rng) -> Self {
         let mut all: Vec<u32> = (1..=nodes).collect();
-        let minority = (all.len().max(1) - 1) / 2;
+        let spare = (voters.max(1) as usize - 1) / 2;
         all.shuffle(rng);
         let (victims, leaders) = match rng.random_ratio(1, 3) {
-            true => (Vec::new(), minority),
-            false => (all[..minority].to_vec(), 0),
+            true => (Vec::new(), spare),
+            false => (all[..spare].to_vec(), 0),
         };
         let (install, drawn) = (Install::Maybe, Vec::new());
-        Self { all, liveness, victims, leaders, full: false, install, drawn }
+        Self { all, spare, liveness, victims, leaders, full: false, install, drawn }
     }
 
     /// Whether snapshots are installed.
     pub fn install(&mut self, install: Install) {
         self.install = install;
         if install == Install::Surely {
-            (self.victims, self.leaders) = (self.all[..self.minority()].to_vec(), 0);
+            (self.victims, self.leaders) = (self.all[..self.spare].to_vec(), 0);
         }
     }
 
@@ -93,7 +95,9 @@ impl Scope {
         }
         self.full = stands_alone;
         let broken_leaders = self.victims.is_empty() && self.leaders == 0;
-        let breaks = !stands_alone && !["clock", "clock-ahead"].contains(&name);
+        let is_harmless =
+            ["clock", "clock-ahead"].contains(&name) || Reshard::named(name).is_some();
+        let breaks = !stands_alone && !is_harmless;
         if self.liveness && broken_leaders && breaks {
             return None;
         }
@@ -151,7 +155,7 @@ impl Scope {
             "client-cut" => self.client_cut(rng),
             "upgrade" => Fault::Upgrade(self.order(rng)),
             "replace" => Fault::Replace(pick(&self.all, rng)),
-            _ => return None,
+            _ => Fault::Reshard { kind: Reshard::named(name)?, seed: rng.random() },
         })
     }
 
@@ -224,7 +228,7 @@ impl Scope {
 
     /// A bit may turn over only where data may be lost.
     fn torn_tail(&mut self, rng: &mut ChaCha8Rng) -> Fault {
-        let (who, damage) = match self.minority() > 0 && rng.random() {
+        let (who, damage) = match self.spare > 0 && rng.random() {
             true => (self.losers(rng), Damage::Flipped),
             false => (self.who(rng), Damage::Torn),
         };
@@ -236,7 +240,7 @@ impl Scope {
         if self.liveness {
             return self.who(rng);
         }
-        let count = rng.random_range(1..=self.minority());
+        let count = rng.random_range(1..=self.spare);
         Who::Nodes(self.some(count, rng))
     }
 
@@ -254,7 +258,7 @@ impl Scope {
 
     fn snapshots(&self, rng: &mut ChaCha8Rng) -> Option<Snapshots> {
         let victims = if self.liveness { &self.victims } else { &self.all };
-        let away = victims.choose(rng).copied().filter(|_| self.minority() > 0);
+        let away = victims.choose(rng).copied().filter(|_| self.spare > 0);
         let kinds = if self.install == Install::Surely { 2 } else { 3 };
         let away = away.filter(|_| self.install != Install::No);
         Some(match (away, rng.random_range(0..kinds)) {

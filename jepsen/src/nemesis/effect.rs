@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 
 use super::fault::{Fault, Who, listed};
 use super::{
-    clients, costly, crawl, disks, hogs, links, members, processes, room, snapshots, twin, upgrade,
+    clients, costly, crawl, disks, hogs, links, members, processes, room, shards, snapshots, twin,
+    upgrade,
 };
 use crate::client::IMPOSSIBLE;
 use crate::cluster::{Cluster, Problem};
@@ -140,6 +141,7 @@ pub fn install<'a>(fault: &'a Fault, cluster: &'a Cluster) -> Installed<'a> {
         Fault::ClientCut { who, lost, period_ms } => clients::cut(cluster, who, *lost, *period_ms),
         Fault::Upgrade(order) => upgrade::upgrade(cluster, order),
         Fault::Replace(node) => members::replace(cluster, *node),
+        Fault::Reshard { kind, seed } => shards::reshard(cluster, *kind, *seed),
     }
 }
 
@@ -147,8 +149,14 @@ pub fn install<'a>(fault: &'a Fault, cluster: &'a Cluster) -> Installed<'a> {
 pub fn resolve(cluster: &Cluster, who: &Who) -> Result<Vec<u32>, Problem> {
     match who {
         Who::Nodes(nodes) => Ok(nodes.clone()),
-        Who::Leader => Ok(vec![leader(cluster)?]),
+        Who::Leader => Ok(vec![of_busiest_shard(cluster).map_or_else(|| leader(cluster), Ok)?]),
     }
+}
+
+/// Clients feel more of that leader than of the system shard's.
+fn of_busiest_shard(cluster: &Cluster) -> Option<u32> {
+    let view = cluster.options().has_shards().then(|| cluster.shards().ok())??;
+    cluster.leader_of(view.busiest()?).filter(|node| *node <= cluster.nodes())
 }
 
 /// Who leads now.

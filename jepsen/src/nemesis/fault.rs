@@ -10,7 +10,7 @@ use crate::history::Value;
 pub enum Who {
     /// These nodes.
     Nodes(Vec<u32>),
-    /// Whoever leads then.
+    /// Whoever leads then; of shards, the busiest.
     Leader,
 }
 
@@ -126,6 +126,37 @@ impl Cost {
             Self::Digests => "digests",
             Self::Snapshots => "snapshots",
         }
+    }
+}
+
+/// What is done to shards again and again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reshard {
+    /// One becomes two.
+    Split,
+    /// A replica goes to another node.
+    Move,
+    /// The cluster chooses the moves.
+    Balance,
+    /// A node gives away all that it leads.
+    Handover,
+}
+
+impl Reshard {
+    /// The name of its fault.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Split => "split",
+            Self::Move => "shard-move",
+            Self::Balance => "balance",
+            Self::Handover => "handover",
+        }
+    }
+
+    /// By that name.
+    pub fn named(name: &str) -> Option<Self> {
+        let all = [Self::Split, Self::Move, Self::Balance, Self::Handover];
+        all.into_iter().find(|it| it.name() == name)
     }
 }
 
@@ -270,10 +301,17 @@ pub enum Fault {
     Upgrade(Vec<u32>),
     /// A newcomer takes the place of this node: the one churn that a run can insist on.
     Replace(u32),
+    /// Shards change.
+    Reshard {
+        /// How.
+        kind: Reshard,
+        /// What decides which.
+        seed: u64,
+    },
 }
 
 /// All faults: names as events and command lines have them, and what each does, for people.
-pub const KINDS: [(&str, &str); 31] = [
+pub const KINDS: [(&str, &str); 35] = [
     ("partition", "cuts links between nodes, both ways or one, for good or on and off"),
     ("kill", "kills processes (-9) and starts them again"),
     ("failover", "kills the leader (-9), and nothing else"),
@@ -311,6 +349,10 @@ pub const KINDS: [(&str, &str); 31] = [
     ),
     ("upgrade", "restarts one node after the other: from --previous, back, and on to the current"),
     ("replace", "has a newcomer take the place of a member, by the call for that"),
+    ("split", "splits shards again and again, also a cluster that has begun as one"),
+    ("shard-move", "moves one replica of a shard after the other to another node"),
+    ("balance", "has the cluster move replicas until the nodes have about as much"),
+    ("handover", "lets one node after the other give away all shards that it leads"),
 ];
 
 /// Only their names.
@@ -359,6 +401,7 @@ impl Fault {
             Self::ClientCut { .. } => "client-cut",
             Self::Upgrade(_) => "upgrade",
             Self::Replace(_) => "replace",
+            Self::Reshard { kind, .. } => kind.name(),
         }
     }
 
@@ -396,10 +439,11 @@ impl Fault {
             | Self::TornTail { who, .. } => Some(who.clone()),
             Self::Partition(Partition::Flapping { nodes, .. }) => Some(Who::Nodes(nodes.clone())),
             Self::Snapshot(Snapshots::Installed(on) | Snapshots::Interrupted(on)) => node(on),
-            // A wrong wall clock keeps nobody from serving, nor does a snapshot or a client.
+            // A wrong wall clock keeps nobody from serving, nor does a snapshot, a split or a client.
             Self::Clock { .. }
             | Self::ClockAhead(_)
             | Self::Snapshot(Snapshots::Taken)
+            | Self::Reshard { .. }
             | Self::Costly(_) => Some(Who::Nodes(Vec::new())),
             Self::Partition(Partition::Ring(_) | Partition::Bridge(_))
             | Self::Outage(_)

@@ -9,7 +9,7 @@
 //! * The same arguments give the same plan.
 //! * Every fault ends before the plan does, and no two of a name overlap.
 //! * Of three nodes and more whose snapshots are wanted one is sent a snapshot in the first cycle.
-//! * In liveness mode a majority of nodes is whole at any time, and hears itself.
+//! * In liveness mode a majority of the voters of every key is whole at any time, and hears itself.
 
 use std::time::Duration;
 
@@ -68,12 +68,26 @@ impl Plan {
         nodes: u32,
         liveness: bool,
     ) -> Result<Self, String> {
+        Self::of_shards(seed, faults, duration, nodes, nodes, liveness)
+    }
+
+    /// The same where a key may be on no more than so many `voters`.
+    pub fn of_shards(
+        seed: u64,
+        faults: &[String],
+        duration: Duration,
+        nodes: u32,
+        voters: u32,
+        liveness: bool,
+    ) -> Result<Self, String> {
         let wanted = wanted(faults)?;
-        if liveness && nodes < 3 && !wanted.is_empty() {
-            return Err(format!("of {nodes} nodes none can be broken so that a majority is whole"));
+        if liveness && voters < 3 && !wanted.is_empty() {
+            return Err(format!(
+                "of {voters} nodes none can be broken so that a majority is whole"
+            ));
         }
-        if let Some(name) = OF_A_MINORITY.iter().find(|name| nodes < 3 && wanted.contains(name)) {
-            return Err(format!("{name} is of a minority, and {nodes} nodes have none"));
+        if let Some(name) = OF_A_MINORITY.iter().find(|name| voters < 3 && wanted.contains(name)) {
+            return Err(format!("{name} is of a minority, and {voters} nodes have none"));
         }
         if let Some(name) = DARK.iter().find(|name| liveness && wanted.contains(name)) {
             return Err(format!("in {name} no majority is whole"));
@@ -81,9 +95,10 @@ impl Plan {
         let mut planner = Planner {
             rng: ChaCha8Rng::seed_from_u64(seed),
             deck: Vec::new(),
-            to_install: nodes > 2 && wanted.contains(&"snapshot"),
+            to_install: voters > 2 && wanted.contains(&"snapshot"),
             wanted,
             nodes,
+            voters,
             liveness,
         };
         let mut plan = Self { steps: Vec::new() };
@@ -146,6 +161,7 @@ struct Planner {
     to_install: bool,
     wanted: Vec<&'static str>,
     nodes: u32,
+    voters: u32,
     liveness: bool,
 }
 
@@ -155,7 +171,7 @@ impl Planner {
         // What is to be installed surely has its time, however long the others were to last.
         let latest = if self.to_install { limit.saturating_sub(INSTALL) } else { limit };
         let end = (start + length).min(latest).max(start + FAULT_MIN).min(limit);
-        let mut scope = Scope::new(self.nodes, self.liveness, &mut self.rng);
+        let mut scope = Scope::new(self.nodes, self.voters, self.liveness, &mut self.rng);
         scope.install(match end + INSTALL {
             _ if self.to_install => Install::Surely,
             enough if enough <= limit => Install::Maybe,

@@ -33,10 +33,12 @@ pub(super) fn low<'a>(cluster: &'a Cluster, who: &Who, left: u64) -> Installed<'
         expect("has room again", 1..=cluster.nodes(), |node| serves(cluster, node))
     });
     Ok(effect.driven(move |until| {
+        // In between, some shards may have a majority with room and others not.
+        let voters = cluster.options().voters() as usize;
         loop {
-            if roomy.len() * 2 > everybody.len() {
+            if low.len() * 2 < voters {
                 expect("is of a majority with room", roomy.clone(), |node| serves(cluster, node))?;
-            } else {
+            } else if roomy.len() * 2 <= voters {
                 let state = "is of a cluster without room";
                 expect(state, everybody.clone(), |node| only_shrinks(cluster, node))?;
             }

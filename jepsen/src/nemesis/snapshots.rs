@@ -7,7 +7,7 @@ use std::fs::{read_dir, read_to_string};
 use std::time::{Duration, Instant};
 
 use super::ballast;
-use super::effect::{Effect, Installed, Outcome, Until};
+use super::effect::{Effect, Installed, Outcome, Until, all};
 use super::fault::Snapshots;
 use crate::cluster::{Cluster, Problem};
 
@@ -86,6 +86,9 @@ fn outrun(cluster: &Cluster, node: u32, needed: &mut Option<f64>) -> Outcome {
         cluster.node(node)?.kill();
         *needed = None;
     }
+    if cluster.options().has_shards() {
+        return outrun_shards(cluster, node);
+    }
     let leader = cluster.leader().filter(|leader| *leader != node);
     let leader = leader.ok_or_else(|| Problem::new("ballast", "nobody leads"))?;
     let needed = match *needed {
@@ -99,6 +102,16 @@ fn outrun(cluster: &Cluster, node: u32, needed: &mut Option<f64>) -> Outcome {
         return Ok(());
     }
     Err(Problem::new("log", format!("is there from {purged} on, and the node has {needed}")))
+}
+
+/// Nodes do not tell where the log of a shard begins, so more is written than all of them keep.
+fn outrun_shards(cluster: &Cluster, away: u32) -> Outcome {
+    const ROUNDS: usize = 4;
+    let others: Vec<u32> = (1..=cluster.nodes()).filter(|node| *node != away).collect();
+    for node in others.iter().cycle().take(ROUNDS) {
+        ballast::pour(cluster, *node)?;
+    }
+    all(&others, |node| cluster.snapshot(node))
 }
 
 /// Whether a snapshot is arriving: files of it are there from the first byte to the last.

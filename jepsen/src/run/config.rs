@@ -3,7 +3,7 @@
 use super::Tls;
 use crate::check::coverage;
 use crate::client::seat::Service;
-use crate::cluster::{Mode, Options, Problem, Samples, Target};
+use crate::cluster::{Mode, Options, Problem, Sample, Target};
 use crate::nemesis::{self, Plan};
 use crate::workload::Row;
 use std::collections::BTreeMap;
@@ -51,6 +51,8 @@ pub struct Config {
     pub nemeses: Vec<String>,
     /// Nodes of the cluster.
     pub nodes: u32,
+    /// Shards that it begins with.
+    pub shards: u32,
     /// Seconds under load.
     pub seconds: u64,
     /// What everything random is drawn from.
@@ -108,8 +110,12 @@ impl Config {
         if self.target == Target::Etcd && !self.workload.on_etcd {
             return Err(format!("{} cannot be run against etcd", self.workload.name));
         }
-        if !self.is_talus() && (!self.settings.is_empty() || self.tls.is_some()) {
-            return Err("settings and TLS can only be given to Talus".to_owned());
+        let has_shards = self.options().has_shards();
+        if !self.is_talus() && (!self.settings.is_empty() || self.tls.is_some() || has_shards) {
+            return Err("settings, shards and TLS can only be given to Talus".to_owned());
+        }
+        if let Some(why) = self.workload.needs_one_shard().filter(|_| has_shards) {
+            return Err(format!("{} cannot be run: {why}", self.workload.name));
         }
         let is_of_talus = |node: &u32| self.is_talus() && (1..=self.nodes).contains(node);
         if let Some((node, _)) = self.binaries.iter().find(|(node, _)| !is_of_talus(node)) {
@@ -135,6 +141,13 @@ impl Config {
 
     /// Why a fault cannot be had here.
     fn hindrance(&self, name: &str) -> Option<String> {
+        let has_shards = self.options().has_shards();
+        if let Some(why) = nemesis::unfit(name, has_shards) {
+            return Some(why.to_owned());
+        }
+        if has_shards && name == "upgrade" && self.previous.is_some() {
+            return Some("the previous version may know no shards".to_owned());
+        }
         let alone = Self { nemeses: vec![name.to_owned()], ..self.clone() };
         if let Err(why) = alone.plan() {
             return Some(why);
@@ -146,7 +159,8 @@ impl Config {
     /// What breaks, and when.
     pub fn plan(&self) -> Result<Plan, String> {
         let length = Duration::from_secs(self.seconds);
-        Plan::new(self.seed, &self.nemeses, length, self.nodes, self.liveness)
+        let voters = self.options().voters();
+        Plan::of_shards(self.seed, &self.nemeses, length, self.nodes, voters, self.liveness)
     }
 
     /// The cluster that this needs.
@@ -161,6 +175,7 @@ impl Config {
         let previous = previous.flat_map(|path| (1..=self.nodes).map(|node| (node, path.clone())));
         Options {
             nodes: self.nodes,
+            shards: (self.shards > 1 || self.has("split")).then_some(self.shards),
             mode: self.mode,
             target: self.target.clone(),
             binaries: previous.chain(self.binaries.clone()).collect(),
@@ -205,14 +220,24 @@ impl Config {
         self.lanes() + 2 * u64::from(self.nodes)
     }
 
+    /// What its verdict does not cover, and why.
+    pub fn unjudged(&self) -> Vec<String> {
+        let all = [
+            "terms and elections of shards with data: nodes tell only those of the system shard",
+            "service of each shard during faults: an answer of any counts",
+        ];
+        let count = if self.options().has_shards() { 1 + usize::from(self.liveness) } else { 0 };
+        all.into_iter().take(count).map(str::to_owned).collect()
+    }
+
     /// What must have happened for the run to prove anything.
-    pub fn expected(&self, roles: &Samples) -> coverage::Expected {
+    pub fn expected(&self, roles: &[Sample]) -> coverage::Expected {
         coverage::Expected {
             nodes: self.nodes,
             faults: self.nemeses.clone(),
             // Of fewer nodes none can be away for long enough.
-            installs: self.has("snapshot") && self.nodes > 2,
-            roles: if self.is_talus() { roles.clone() } else { Samples::new() },
+            installs: self.has("snapshot") && self.options().voters() > 2,
+            roles: self.is_talus().then(|| roles.to_vec()),
             operations_min: (self.seconds / 4).max(1),
         }
     }
@@ -256,6 +281,28 @@ mod tests {
         let told = " --set raft.election_timeout_min_ms=400 --set raft.log_cache_bytes=9mb ";
         assert!(command.contains(told), "{command}");
         assert!(config.possible().unwrap_err().contains("only be given to Talus"));
+    }
+
+    #[test]
+    fn what_does_not_go_with_shards_or_needs_them_is_told() {
+        let asked = |shards, faults: &[&str]| Config {
+            shards,
+            nodes: 5,
+            seconds: 20,
+            nemeses: faults.iter().map(|name| (*name).to_owned()).collect(),
+            target: Target::Talus("/bin/true".into()),
+            ..config()
+        };
+        let skipped = |config: Config| config.possible().unwrap().1.concat();
+        assert!(skipped(asked(1, &["kill", "balance"])).starts_with("balance: it needs --shards"));
+        assert_eq!(skipped(asked(1, &["split", "balance"])), "");
+        assert!(skipped(asked(8, &["kill", "crawl"])).starts_with("crawl: "));
+        let watch = Config { workload: Row::named("watch").unwrap(), ..asked(8, &[]) };
+        assert!(watch.possible().unwrap_err().contains("no change feed"));
+        let options = [asked(1, &[]), asked(1, &["split"]), asked(8, &["split"])];
+        let options = options.map(|it| it.options()).map(|it| (it.shards, it.voters()));
+        assert_eq!(options, [(None, 5), (Some(1), 3), (Some(8), 3)]);
+        assert!(command::of(&asked(8, &[])).contains(" --shards 8 "));
     }
 
     #[test]

@@ -177,6 +177,30 @@ pub const MUTANTS: &[Mutant] = &[
         job("retries", &[], 3, 15),
         &["replies", "counter"],
     ),
+    mutant(
+        "retry-again-after-split",
+        "a shard that has split applies again what a node sends again",
+        job("counter", &["delay", "failover"], 3, 60).sharded(),
+        &["counter"],
+    ),
+    mutant(
+        "child-of-older-state",
+        "a child begins without the last write of its parent",
+        job("append", &["split"], 3, 30),
+        &["elle"],
+    ),
+    mutant(
+        "split-over-living-child",
+        "a split that is applied again after a restart makes its child anew",
+        job("append", &["split", "kill"], 3, 60),
+        &["elle", "digests", "crashes"],
+    ),
+    mutant(
+        "two-shards-serve-one-slot",
+        "a parent goes on serving the slots of its child",
+        job("append", &["split"], 3, 30),
+        &["elle"],
+    ),
 ];
 
 /// How one mutant fared.
@@ -207,7 +231,8 @@ impl Trial {
         let job = &self.mutant.job;
         let faults =
             if job.nemeses.is_empty() { "none".to_owned() } else { job.nemeses.join(", ") };
-        let under = format!("{} × {faults}", job.workload);
+        let shards = (job.shards > 1).then(|| format!(" ({} shards)", job.shards));
+        let under = format!("{} × {faults}{}", job.workload, shards.unwrap_or_default());
         let found: BTreeSet<&str> = self.outcomes().flat_map(guilty).collect();
         let (by, others): (Vec<&str>, Vec<&str>) =
             found.into_iter().partition(|checker| self.mutant.by.contains(checker));

@@ -1,12 +1,12 @@
 //! Long hours: random workloads under random mixtures of faults, ten minutes each; in one of four a
-//! majority stays whole.
+//! majority stays whole, and about one in three has shards.
 
 use super::suite::{Line, play_while};
 use super::{Config, account};
-use crate::tell;
 use crate::workload::ROWS;
+use crate::{nemesis, tell};
 use rand::rngs::ChaCha8Rng;
-use rand::seq::{IndexedRandom, IteratorRandom};
+use rand::seq::IteratorRandom;
 use rand::{RngExt, SeedableRng};
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
@@ -38,10 +38,16 @@ fn draw(base: &Config, faults: &[String], number: usize, rng: &mut ChaCha8Rng) -
     let workloads = ROWS.iter().filter(|row| base.is_talus() || row.on_etcd);
     let workload = workloads.choose(rng).expect("there are workloads");
     let count = rng.random_range(1..=4);
+    let may_split = base.is_talus() && workload.needs_one_shard().is_none();
+    let drawn = if rng.random_ratio(1, 3) { 8 } else { 1 };
+    let shards = if may_split { base.shards.max(drawn) } else { 1 };
+    let fit = faults.iter().filter(|fault| nemesis::unfit(fault, shards > 1).is_none());
     Config {
         workload,
-        nemeses: faults.sample(rng, count).cloned().collect(),
-        nodes: if rng.random_bool(0.5) { 3 } else { 5 },
+        nemeses: fit.cloned().sample(rng, count),
+        // Among three, replicas have nowhere to move.
+        nodes: if rng.random_bool(0.5) && shards == 1 { 3 } else { 5 },
+        shards,
         seconds: SECONDS,
         seed: rng.random(),
         liveness: rng.random_ratio(1, 4) || base.liveness,

@@ -47,13 +47,14 @@ impl Stage<'_> {
         if let Err(problem) = self.among_clients(|| finals::prepare(&load)) {
             return vec![Finding::new("setup", Verdict::Invalid, problem)];
         }
-        let mut findings: Vec<Finding> = self.load(&load, plan, stop).into_iter().collect();
+        let mut findings = self.load(&load, plan, stop);
         clock.lap("load");
         if stop.load(Ordering::SeqCst) {
             let summary = "the run was stopped before its end".to_owned();
             findings.push(Finding::new("interrupted", Verdict::Unknown, summary));
             return findings;
         }
+        findings.extend(self.cluster.options().has_shards().then(|| self.at_rest()));
         let converged = self.among_clients(|| self.last_words(&load));
         clock.lap("final");
         findings.push(match converged {
@@ -87,8 +88,8 @@ impl Stage<'_> {
             .unwrap_or_else(|_| Err("the harness itself panicked".to_owned()))
     }
 
-    /// Clients at work while things break; a finding if not all broke that was to.
-    fn load(&self, load: &Load<'_>, plan: &Plan, stop: &AtomicBool) -> Option<Finding> {
+    /// Clients at work while things break; findings if not all broke that was to, or a shard stays dark.
+    fn load(&self, load: &Load<'_>, plan: &Plan, stop: &AtomicBool) -> Vec<Finding> {
         let (calm, over) = (AtomicBool::new(false), AtomicBool::new(false));
         thread::scope(|scope| {
             let conductor =
@@ -96,13 +97,15 @@ impl Stage<'_> {
             load.start(scope, || self.cluster.enter(), &over);
             wait(Duration::from_secs(self.config.seconds), stop);
             calm.store(true, Ordering::SeqCst);
-            let conducted = conductor.join();
+            let mut findings = Vec::from_iter(of_nemesis(conductor.join()));
             if !self.config.nemeses.is_empty() {
                 self.heal();
-                wait(CALM, stop);
+                let healed = Instant::now();
+                findings.extend(self.dark_shard(load));
+                wait(CALM.saturating_sub(healed.elapsed()), stop);
             }
             over.store(true, Ordering::SeqCst);
-            of_nemesis(conducted)
+            findings
         })
     }
 
@@ -117,6 +120,25 @@ impl Stage<'_> {
         let readmitted = self.cluster.regroup();
         if !readmitted.is_empty() {
             record(availability::READMITTED, nemesis::listed(&readmitted));
+        }
+    }
+
+    /// A history tells whether a node serves after the healing, but not whether it does with every shard.
+    fn dark_shard(&self, load: &Load<'_>) -> Option<Finding> {
+        let serve = || finals::converge_within(load.addresses, false, availability::RECOVERY_MAX);
+        let served = self.cluster.options().has_shards().then(|| self.among_clients(serve))?;
+        let summary = format!("when all nodes were back, with some shard {}", served.err()?);
+        Some(Finding::new("shards", Verdict::Invalid, summary))
+    }
+
+    /// Whatever splits and moves were begun must end by themselves.
+    fn at_rest(&self) -> Finding {
+        match self.cluster.wait_until_steady().map(|view| view.shards.len()) {
+            Ok(count) => {
+                let summary = format!("each of {count} has a leader, and nothing is left to do");
+                Finding::new("shards", Verdict::Valid, summary)
+            }
+            Err(problem) => Finding::new("shards", Verdict::Invalid, problem.to_string()),
         }
     }
 

@@ -19,6 +19,8 @@ pub struct Job {
     pub nemeses: &'static [&'static str],
     /// Nodes.
     pub nodes: u32,
+    /// Shards that it begins with.
+    pub shards: u32,
     /// Seconds under load.
     pub seconds: u64,
     /// Whether a majority stays whole, so that service must go on.
@@ -33,12 +35,17 @@ pub(super) const fn job(
     nodes: u32,
     seconds: u64,
 ) -> Job {
-    Job { workload, nemeses, nodes, seconds, live: false, tls: None }
+    Job { workload, nemeses, nodes, shards: 1, seconds, live: false, tls: None }
 }
 
 impl Job {
     const fn with(self, tls: Tls) -> Self {
         Self { tls: Some(tls), ..self }
+    }
+
+    /// With eight shards from the beginning.
+    pub(super) const fn sharded(self) -> Self {
+        Self { shards: 8, ..self }
     }
 }
 
@@ -71,9 +78,10 @@ pub const SMOKE: &[Job] = &[
     job("random", &["kill", "pause"], 3, 20),
     job("stream", &["failover"], 3, 12),
     job("append-lua", &["failover"], 3, 12),
+    job("append", &["split"], 4, 12).sharded(),
 ];
 
-/// Well over an hour with the controls: every workload, every nemesis, alone and together, and
+/// Some two hours with the controls: every workload, every nemesis, alone and together, and
 /// clusters of one; and some of which a majority stays whole.
 pub const FULL: &[Job] = &[
     job("append", &[], 5, 20),
@@ -169,6 +177,37 @@ pub const FULL: &[Job] = &[
     job("set", &["replace", "kill"], 5, 60),
     job("append", &["partition", "kill", "member"], 5, 60).with(Tls::Certificate),
     job("set", &["snapshot", "move", "loss"], 3, 60).with(Tls::Secret),
+    job("append", &[], 5, 20).sharded(),
+    job("append", &["split", "shard-move", "partition", "kill"], 5, 90).sharded(),
+    job("append", &["balance", "handover", "pause"], 5, 60).sharded(),
+    job("append", &["member", "kill"], 5, 60).sharded(),
+    job("append-lua", &["split", "failover"], 5, 45).sharded(),
+    job("single", &["shard-move", "snapshot"], 5, 60).sharded(),
+    job("register", &["split", "shard-move", "partition", "pause"], 5, 90).sharded(),
+    job("set", &["shard-move", "power", "torn-tail"], 5, 60).sharded(),
+    job("set", &["wipe", "replace"], 5, 60).sharded(),
+    job("counter", &["shard-move", "handover", "delay"], 5, 60).sharded(),
+    job("lease", &["handover", "split", "partition"], 5, 60).sharded(),
+    job("session", &["shard-move", "delay"], 5, 45).sharded(),
+    job("bounded", &["shard-move", "partition"], 5, 45).sharded(),
+    job("bank", &["split", "shard-move", "kill"], 5, 60).sharded(),
+    job("queue", &["balance", "outage"], 5, 45).sharded(),
+    job("blocking", &["split", "shard-move", "kill"], 5, 60).sharded(),
+    job("stream", &["shard-move", "failover"], 5, 45).sharded(),
+    job("lock", &["handover", "pause", "clock"], 5, 60).sharded(),
+    job("lock-lua", &["split", "shard-move", "kill"], 5, 60).sharded(),
+    job("ttl", &["split", "shard-move", "clock-ahead"], 5, 60).sharded(),
+    job("verify", &["split", "balance", "kill"], 5, 60).sharded(),
+    job("random", &["split", "shard-move", "partition", "kill"], 5, 90).sharded(),
+    job("set", &["disk-low"], 5, 45).sharded(),
+    live("append", &["shard-move", "partition", "kill"], 5, 60).sharded(),
+    live("register", &["term", "handover"], 5, 45).sharded().with(Tls::Certificate),
+    // These begin as one shard.
+    job("append", &["split", "balance", "partition", "kill"], 5, 90),
+    job("set", &["split", "power"], 3, 45),
+    job("retries", &["split", "client-reset", "kill"], 3, 60),
+    job("blocking", &["split"], 3, 20),
+    job("random", &["split", "pause"], 3, 45),
 ];
 
 /// Systems of which it is known how they fare, and which checker finds fault with them: a harness
@@ -188,6 +227,7 @@ pub fn control(base: &Config, stop: &AtomicBool) -> Verdict {
             binaries: Vec::new(),
             settings: Vec::new(),
             tls: None,
+            shards: 1,
             ..configure(&base, job, number)
         };
         match config.possible() {
@@ -270,7 +310,8 @@ fn named(config: &Config) -> String {
         (false, true) => format!("{} (majority whole)", config.nemeses.join(", ")),
         (false, false) => config.nemeses.join(", "),
     };
-    faults + if config.tls.is_some() { " (TLS)" } else { "" }
+    let shards = (config.shards > 1).then(|| format!(" ({} shards)", config.shards));
+    faults + &shards.unwrap_or_default() + if config.tls.is_some() { " (TLS)" } else { "" }
 }
 
 /// The faults that were carried out, and which were not although they were asked for.
@@ -301,6 +342,7 @@ pub fn configure(base: &Config, job: &Job, number: usize) -> Config {
         workload: Row::named(job.workload).expect("suites name workloads that exist"),
         nemeses,
         nodes: job.nodes,
+        shards: job.shards.max(base.shards),
         seconds: job.seconds,
         liveness: base.liveness || job.live,
         tls: job.tls.or(base.tls),
@@ -399,6 +441,7 @@ pub(super) mod tests {
             workload: &crate::workload::ROWS[0],
             nemeses: Vec::new(),
             nodes: 3,
+            shards: 1,
             seconds: 1,
             seed: 1,
             dir: PathBuf::new(),
@@ -466,7 +509,7 @@ pub(super) mod tests {
                 assert!(config.plan().is_ok(), "{:?}", config.nemeses);
                 let cells =
                     Line { config, result: Err(Failure::Impossible(String::new())) }.cells();
-                assert!(cells[1].ends_with(" (majority whole)"), "{cells:?}");
+                assert!(cells[1].contains(" (majority whole)"), "{cells:?}");
             }
         }
         let safe = configure(&base, &job("set", &["kill"], 3, 20), 0);

@@ -2,6 +2,8 @@
 //!
 //! Each element of a list is unique. A transaction is a MULTI of one to four RPUSH and LRANGE; `single` is
 //! the same without MULTI, one at a time, and `append-lua` the same in a script.
+//!
+//! Where there are shards, lists come in groups with a hash tag each, and a transaction stays within one.
 
 use super::keys::{Key, Keys, Limits};
 use super::values::{int, ints, items, list, misshapen};
@@ -14,6 +16,8 @@ use rand::rngs::ChaCha8Rng;
 
 /// Only appends count as uses.
 const LIMITS: Limits = Limits { active: 12, uses_max: 128, unknown_max: 32 };
+/// Where there are shards. Each eighth of the slots has one.
+const GROUPS: usize = 8;
 /// Lists that one transaction of the final phase reads.
 const FINAL_READS: usize = 8;
 /// Appends each argument to its key, or reads the key if the argument is empty.
@@ -36,18 +40,19 @@ type Replies = Result<Vec<Reply>, Trouble>;
 pub struct Append {
     longest: usize,
     send: fn(&mut Client, &[Step]) -> Replies,
-    keys: Keys,
+    /// The number of a list is that of its key here, times their count, plus the place of its group.
+    groups: Vec<Keys>,
 }
 
 impl Append {
     /// Transactions of several operations.
     pub fn transactions() -> Self {
-        Self { longest: 4, send: in_multi, keys: Keys::new(LIMITS) }
+        Self { longest: 4, send: in_multi, groups: vec![Keys::new(LIMITS)] }
     }
 
     /// Single operations outside of any transaction.
     pub fn single() -> Self {
-        Self { longest: 1, send: alone, keys: Keys::new(LIMITS) }
+        Self { longest: 1, send: alone, groups: vec![Keys::new(LIMITS)] }
     }
 
     /// Scripts of several operations.
@@ -61,33 +66,65 @@ impl Append {
         steps.iter().zip(replies).map(done).collect::<Result<_, _>>().map(Value::List)
     }
 
-    fn step(&self, rng: &mut ChaCha8Rng) -> Value {
-        self.keys.pick_skewed(
-            rng,
-            |key, rng| if rng.random() { read_of(key.id) } else { append_to(key) },
-        )
+    fn step(&self, group: usize, rng: &mut ChaCha8Rng) -> Value {
+        self.groups[group].pick_skewed(rng, |key, rng| {
+            let number = self.number_of(group, key.id);
+            if rng.random() { read_of(number) } else { append_to(number, key) }
+        })
+    }
+
+    fn number_of(&self, group: usize, id: i64) -> i64 {
+        id * self.groups.len() as i64 + group as i64
+    }
+
+    fn place_of(&self, number: i64) -> (usize, i64) {
+        let count = self.groups.len() as i64;
+        (number.rem_euclid(count) as usize, number / count)
+    }
+
+    fn read_step(&self, value: &Value) -> Result<Step, Trouble> {
+        let [Value::Keyword(kind), key, argument] = items(value)? else {
+            return Err(misshapen(value));
+        };
+        let (key, appended) = (int(key)?, (kind == "append").then(|| int(argument)).transpose()?);
+        let list = match self.groups.len() {
+            1 => format!("list:{key}"),
+            _ => format!("{{{}:}}list:{key}", self.place_of(key).0),
+        };
+        Ok(Step { key, list, appended })
     }
 }
 
 impl Workload for Append {
+    fn keep_to_slots(&mut self) {
+        self.groups.resize_with(GROUPS, || Keys::new(LIMITS));
+    }
+
     fn next(&self, _process: u64, rng: &mut ChaCha8Rng) -> Invocation {
-        let length = rng.random_range(1..=self.longest);
-        Invocation::new("txn", list((0..length).map(|_| self.step(rng))))
+        let (length, group) = (rng.random_range(1..=self.longest), rng.random_range(0..GROUPS));
+        let step = |_| self.step(group % self.groups.len(), rng);
+        Invocation::new("txn", list((0..length).map(step)))
     }
 
     fn perform(&self, seat: &mut Seat<'_>, _process: u64, operation: &Invocation) -> Performed {
-        let steps = steps(&operation.value)?;
+        let steps = items(&operation.value)?.iter().map(|value| self.read_step(value));
+        let steps: Vec<Step> = steps.collect::<Result<_, _>>()?;
         let done = self.carry_out(seat, &steps);
         if let Err(Trouble::Unknown(_)) = &done {
-            steps.iter().for_each(|step| self.keys.unknown(step.key));
+            let places = steps.iter().map(|step| self.place_of(step.key));
+            places.for_each(|(group, id)| self.groups[group].unknown(id));
         }
         done
     }
 
     fn finals(&self, _last: bool) -> Vec<Invocation> {
-        let all: Vec<i64> = self.keys.all().collect();
-        let reads = |ids: &[i64]| list(ids.iter().copied().map(read_of));
-        all.chunks(FINAL_READS).map(|ids| Invocation::new("final-txn", reads(ids))).collect()
+        let mut finals = Vec::new();
+        for (group, keys) in self.groups.iter().enumerate() {
+            let reads: Vec<_> = keys.all().map(|id| read_of(self.number_of(group, id))).collect();
+            let transaction = |reads: &[Value]| Invocation::new("final-txn", list(reads.to_vec()));
+            finals.extend(reads.chunks(FINAL_READS).map(transaction));
+        }
+        finals
     }
 }
 
@@ -95,30 +132,18 @@ fn read_of(id: i64) -> Value {
     list([Value::Keyword("r".to_owned()), Value::Int(id), Value::Nil])
 }
 
-fn append_to(key: &mut Key) -> Value {
+fn append_to(number: i64, key: &mut Key) -> Value {
     key.used();
     let value = key.fresh_value();
-    list([Value::Keyword("append".to_owned()), Value::Int(key.id), Value::Int(value)])
+    list([Value::Keyword("append".to_owned()), Value::Int(number), Value::Int(value)])
 }
 
 struct Step {
     key: i64,
+    /// The name of that list.
+    list: String,
     /// What it appends; a read if nothing.
     appended: Option<i64>,
-}
-
-fn steps(transaction: &Value) -> Result<Vec<Step>, Trouble> {
-    items(transaction)?.iter().map(step).collect()
-}
-
-fn step(value: &Value) -> Result<Step, Trouble> {
-    match items(value)? {
-        [Value::Keyword(kind), key, argument] => {
-            let appended = if kind == "append" { Some(int(argument)?) } else { None };
-            Ok(Step { key: int(key)?, appended })
-        }
-        _ => Err(misshapen(value)),
-    }
 }
 
 fn writes(steps: &[Step]) -> bool {
@@ -143,20 +168,15 @@ fn in_script(client: &mut Client, steps: &[Step]) -> Replies {
     let name = if writes(steps) { "EVAL" } else { "EVAL_RO" };
     let argument = |step: &Step| step.appended.map(|value| value.to_string()).unwrap_or_default();
     let mut request = words(&[name, SCRIPT, &steps.len().to_string()]);
-    request.extend(steps.iter().map(Step::list).chain(steps.iter().map(argument)));
+    request.extend(steps.iter().map(|step| step.list.clone()).chain(steps.iter().map(argument)));
     client.write(&request)?.elements(steps.len())
 }
 
 impl Step {
-    fn list(&self) -> String {
-        format!("list:{}", self.key)
-    }
-
     fn command(&self) -> Vec<String> {
-        let key = self.list();
         match self.appended {
-            None => words(&["LRANGE", &key, "0", "-1"]),
-            Some(value) => words(&["RPUSH", &key, &value.to_string()]),
+            None => words(&["LRANGE", &self.list, "0", "-1"]),
+            Some(value) => words(&["RPUSH", &self.list, &value.to_string()]),
         }
     }
 }

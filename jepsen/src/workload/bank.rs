@@ -46,7 +46,7 @@ impl Workload for Bank {
             let keys: Vec<String> = (0..ACCOUNTS).map(key).collect();
             return balances(client, &keys).map(ints);
         }
-        let account = |place| Ok(format!("account:{}", int_at(&operation.value, place)?));
+        let account = |place| Ok(key(int_at(&operation.value, place)?));
         transfer(client, [account(0)?, account(1)?], int_at(&operation.value, 2)?)?;
         Ok(operation.value.clone())
     }
@@ -56,8 +56,9 @@ impl Workload for Bank {
     }
 }
 
-fn key(account: usize) -> String {
-    format!("account:{account}")
+/// All are read at once, so they are of one slot.
+fn key(account: impl std::fmt::Display) -> String {
+    format!("{{account}}:{account}")
 }
 
 fn balances(client: &mut Client, keys: &[String]) -> Result<Vec<i64>, Trouble> {

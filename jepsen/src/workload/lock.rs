@@ -114,7 +114,7 @@ impl Lock {
 
     /// Returns the token.
     fn take(&self, client: &mut Client, name: &str, owner: &str) -> Result<i64, Trouble> {
-        let (lock, counter) = (format!("lock:{name}"), format!("token:{name}"));
+        let (lock, counter) = (format!("lock:{{{name}}}"), format!("token:{{{name}}}"));
         let lease = LEASE.as_millis().to_string();
         if self.calls_functions {
             return call(client, &["acquire", "2", &lock, &counter, owner, &lease]);
@@ -134,7 +134,7 @@ impl Lock {
     }
 
     fn release(&self, client: &mut Client, process: u64, value: &Value) -> Result<(), Trouble> {
-        let lock = format!("lock:{}", name_of(value)?);
+        let lock = format!("lock:{{{}}}", name_of(value)?);
         let mine = self.held.lock().get(&process).map(|mine| mine.owner.clone());
         if self.calls_functions {
             return call(client, &["release", "1", &lock, &mine.unwrap_or_default()]).map(drop);

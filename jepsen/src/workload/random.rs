@@ -36,6 +36,7 @@ const OWN_ERRORS: [&str; 3] = ["ERR", "WRONGTYPE", "BUSYKEY"];
 pub struct Random {
     plots: Mutex<Plots>,
     documented: OnceLock<Documented>,
+    keeps_to_slots: bool,
 }
 
 #[derive(Debug, Default)]
@@ -88,6 +89,10 @@ impl Plots {
 }
 
 impl Workload for Random {
+    fn keep_to_slots(&mut self) {
+        self.keeps_to_slots = true;
+    }
+
     fn next(&self, process: u64, rng: &mut ChaCha8Rng) -> Invocation {
         if rng.random_ratio(1, 5) {
             return Invocation::new("other", Value::Int(rng.random_range(0..i64::MAX)));
@@ -99,9 +104,9 @@ impl Workload for Random {
         let count = if alone { 1 } else { rng.random_range(1..=TRANSACTION_MAX) };
         let mut draw = Draw { plot, rng };
         match (writes, alone) {
-            (false, _) => invocation("look", plot, &draw.transaction(count, false)),
+            (false, _) => invocation("look", plot, &self.transaction(&mut draw, count, false)),
             (true, true) => invocation("call", plot, &[draw.command(true)]),
-            (true, false) => invocation("exec", plot, &draw.transaction(count, true)),
+            (true, false) => invocation("exec", plot, &self.transaction(&mut draw, count, true)),
         }
     }
 
@@ -128,6 +133,16 @@ impl Workload for Random {
 }
 
 impl Random {
+    /// KEYS asks all shards, so no transaction of theirs takes it.
+    fn transaction(&self, draw: &mut Draw<'_>, count: usize, writes: bool) -> Vec<Vec<Word>> {
+        loop {
+            let commands = draw.transaction(count, writes);
+            if !self.keeps_to_slots || commands.iter().all(|command| command[0] != b"KEYS") {
+                return commands;
+            }
+        }
+    }
+
     /// A transaction that grows from this seed.
     fn send_other(&self, seat: &mut Seat<'_>, seed: i64) -> Performed {
         let client = seat.redis()?;

@@ -47,7 +47,8 @@ impl Workload for Set {
 
 fn add(client: &mut Client, value: i64) -> Performed {
     let member = value.to_string();
-    let add = [words(&["SADD", "set", &member]), words(&["ZADD", "sorted", &member, &member])];
+    let add =
+        [words(&["SADD", "set", &member]), words(&["ZADD", "{set}:sorted", &member, &member])];
     match both(client, &add)?.map(Reply::integer) {
         [Ok(1), Ok(1)] => Ok(Value::Int(value)),
         counts => Err(Trouble::Impossible(format!("{counts:?} were new of {value}"))),
@@ -55,7 +56,7 @@ fn add(client: &mut Client, value: i64) -> Performed {
 }
 
 fn read(client: &mut Client) -> Performed {
-    let read = [words(&["SMEMBERS", "set"]), words(&["ZRANGE", "sorted", "0", "-1"])];
+    let read = [words(&["SMEMBERS", "set"]), words(&["ZRANGE", "{set}:sorted", "0", "-1"])];
     let [set, sorted] = both(client, &read)?;
     let (mut set, sorted) = (set.numbers()?, sorted.numbers()?);
     set.sort_unstable();

@@ -66,6 +66,21 @@ fn appended_values_are_unique_per_list() {
 }
 
 #[test]
+fn where_there_are_shards_each_transaction_is_of_one_group_and_all_groups_have_some() {
+    let (mut append, mut rng) = (append::Append::transactions(), ChaCha8Rng::seed_from_u64(1));
+    append.keep_to_slots();
+    let drawn: Vec<_> = (0..300).map(|_| append.next(0, &mut rng)).collect();
+    let groups = |invocation: &Invocation| -> BTreeSet<i64> {
+        let steps = values::items(&invocation.value).unwrap().iter();
+        steps.map(|step| values::int_at(step, 1).unwrap() % 8).collect()
+    };
+    for invocations in [drawn, append.finals(true)] {
+        let seen: BTreeSet<_> = invocations.iter().map(groups).collect();
+        assert_eq!(seen, (0..8).map(|group| BTreeSet::from([group])).collect());
+    }
+}
+
+#[test]
 fn an_impossible_reply_makes_any_history_invalid() {
     let mut events = operation("read", Value::Nil, Value::Int(1)).to_vec();
     let verdict = |events: &[Event]| replies(&History { events: events.to_vec() }).verdict;

@@ -6,7 +6,6 @@ use super::values::list;
 use super::{Invocation, Performed, Workload};
 use crate::client::Trouble;
 use crate::client::seat::Seat;
-use crate::cluster::FIRST_SHARD;
 use crate::cluster::http::{self, Request};
 use crate::history::Value;
 use rand::RngExt;
@@ -30,6 +29,10 @@ impl Default for Verify {
 }
 
 impl Workload for Verify {
+    fn keep_to_slots(&mut self) {
+        self.transactions.keep_to_slots();
+    }
+
     fn next(&self, process: u64, rng: &mut ChaCha8Rng) -> Invocation {
         match rng.random_range(0..100) {
             0 => Invocation::new("digest", Value::Nil),
@@ -76,17 +79,17 @@ pub fn digest(seat: &Seat<'_>, complete: bool) -> Result<Value, Trouble> {
     Err(Trouble::Refused(refused))
 }
 
-/// Of an answer for one shard, or a list of such.
+/// The answer itself is of shard 0; those that have split off it are numbered by their first slots, from 1.
 fn digests(text: &str, complete: bool) -> Result<Value, Trouble> {
     let answer: serde_json::Value = serde_json::from_str(text)
         .map_err(|error| Trouble::Impossible(format!("{error} in {text:?}")))?;
-    let views = answer.as_array().map_or(std::slice::from_ref(&answer), Vec::as_slice);
-    let shards: Result<Vec<_>, _> = views.iter().map(|view| of_shard(view, complete)).collect();
+    let views = [&answer].into_iter().chain(answer["shards"].as_array().into_iter().flatten());
+    let shards: Result<Vec<_>, _> = views.map(|view| of_shard(view, complete)).collect();
     Ok(Value::List(shards?.concat()))
 }
 
 fn of_shard(view: &serde_json::Value, complete: bool) -> Result<Vec<Value>, Trouble> {
-    let shard = view["shard"].as_i64().unwrap_or(FIRST_SHARD.into());
+    let shard = view["first"].as_i64().map_or(0, |first| first + 1);
     let strange = || Trouble::Impossible(format!("{view} as digests"));
     let index = view["index"].as_i64().ok_or_else(strange)?;
     let mut digests = Vec::new();
@@ -106,4 +109,18 @@ fn of_shard(view: &serde_json::Value, complete: bool) -> Result<Vec<Value>, Trou
         }
     }
     Ok(digests)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_shard_has_digests_of_its_own() {
+        let text = r#"{"index":7,"replicas":[{"id":1,"digest":"a"}],"shards":[
+            {"first":0,"index":7,"replicas":[{"id":1,"digest":"b"},{"id":2,"digest":null}]}]}"#;
+        let told = digests(text, false).map(|digests| digests.to_string());
+        assert_eq!(told.as_deref(), Ok(r#"[[1 7 "a" 0] [1 7 "b" 1]]"#));
+        assert!(matches!(digests(text, true), Err(Trouble::Refused(_))));
+    }
 }

@@ -38,7 +38,7 @@ pub(super) fn expected_elections() -> coverage::Expected {
         leader: Some(1),
     };
     let roles = (0..100).flat_map(|tenth| (1..=NODES).map(move |node| said(tenth, node)));
-    coverage::Expected { faults: Vec::new(), roles: [(0, roles.collect())].into(), ..expected() }
+    coverage::Expected { faults: Vec::new(), roles: Some(roles.collect()), ..expected() }
 }
 
 macro_rules! history {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::super::fault::{Damage, Who};
 use super::*;
 
-const LONG: Duration = Duration::from_secs(600);
+const LONG: Duration = Duration::from_secs(700);
 
 /// All that can be done to so many nodes.
 fn all(nodes: u32, liveness: bool) -> Vec<String> {
@@ -220,6 +220,18 @@ fn only_a_minority_loses_what_was_durable() {
         }
     }
     assert!(flips > 100 && wipes > 100);
+}
+
+#[test]
+fn of_shards_with_three_voters_only_one_is_lost_or_kept_from_serving() {
+    for seed in 0..60 {
+        let plan = |faults: &[&str], liveness| {
+            Plan::of_shards(seed, &named(faults), LONG, 5, 3, liveness).unwrap()
+        };
+        for plan in [plan(&["wipe"], false), plan(&["kill", "snapshot", "split"], true)] {
+            assert!(plan.steps.iter().all(|step| broken(&plan, step.start) <= Some(1)), "{plan:?}");
+        }
+    }
 }
 
 #[test]

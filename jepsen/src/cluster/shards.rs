@@ -1,0 +1,157 @@
+//! The shards of a cluster of Talus, as an operator sees and changes them.
+//!
+//! A cluster *has shards* if it is to be split, be it only later, or is given any setting of theirs.
+
+use std::time::Duration;
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::http::Request;
+use super::{Cluster, Options, Problem};
+use crate::check::crashes;
+use crate::wait::retry_for;
+
+/// So many voters a shard has, unless the server is told otherwise.
+const VOTERS: u32 = 3;
+/// How long splits and moves may take while nothing is wrong.
+const STEADY_MAX: Duration = Duration::from_secs(60);
+
+/// All shards, and what is going on with them.
+#[derive(Debug, Clone, Deserialize)]
+pub struct Shards {
+    /// In the order of their slots.
+    pub shards: Vec<Shard>,
+    /// Whether all have a leader, and nothing is left to do.
+    pub is_steady: bool,
+    /// Slots at which shards are yet to begin.
+    pub splits: Vec<u16>,
+    /// Whether replicas are moved until the nodes have about as much.
+    pub is_balancing: bool,
+    /// Members whose replicas are moved away.
+    pub leaving: Vec<u64>,
+    /// The moves that would balance the cluster.
+    pub moves: Vec<Move>,
+}
+
+/// One of them. Nodes are named by their ids as members.
+#[derive(Debug, Clone, Deserialize)]
+pub struct Shard {
+    /// Its first slot.
+    pub first: u16,
+    /// Its last one.
+    pub last: u16,
+    /// Who leads it.
+    pub leader: Option<u64>,
+    /// Who has a replica that votes.
+    pub voters: Vec<u64>,
+    /// Requests in the last second.
+    pub requests_per_s: Option<u64>,
+    /// What is going on with it, for whoever reads why shards do not come to rest.
+    pub doing: Option<String>,
+}
+
+/// A change of the voters of a shard.
+#[derive(Debug, Clone, Copy, Deserialize)]
+pub struct Move {
+    /// Its first slot.
+    pub shard: u16,
+    /// Who gives a replica up.
+    pub from: Option<u64>,
+    /// Who gets one.
+    pub to: Option<u64>,
+}
+
+impl Shards {
+    /// The one that begins at a slot.
+    pub fn at(&self, first: u16) -> Option<&Shard> {
+        self.shards.iter().find(|shard| shard.first == first)
+    }
+
+    /// The one that clients ask most.
+    pub fn busiest(&self) -> Option<&Shard> {
+        self.shards.iter().max_by_key(|shard| shard.requests_per_s)
+    }
+
+    /// Whether the voters are as a move leaves them.
+    pub fn have(&self, Move { shard, from, to }: Move) -> bool {
+        self.at(shard).is_some_and(|Shard { voters, .. }| {
+            from.is_none_or(|from| !voters.contains(&from))
+                && to.is_none_or(|to| voters.contains(&to))
+        })
+    }
+}
+
+impl Options {
+    /// See the module.
+    pub fn has_shards(&self) -> bool {
+        self.shards.is_some() || self.settings.iter().any(|(key, _)| key.starts_with("shards."))
+    }
+
+    /// The fewest nodes that have any one key.
+    pub fn voters(&self) -> u32 {
+        let of_shard = self.settings.iter().rfind(|(key, _)| key == "shards.voters");
+        let of_shard = of_shard.and_then(|(_, count)| count.parse().ok()).unwrap_or(VOTERS);
+        if self.has_shards() { of_shard.min(self.nodes) } else { self.nodes }
+    }
+}
+
+impl Cluster {
+    /// The shards, as the leader sees them, or whoever answers first.
+    pub fn shards(&self) -> Result<Shards, Problem> {
+        let view = self.ask_any("/v1/shards", &Request::Get)?;
+        serde_json::from_value(view).map_err(|error| Problem::new("/v1/shards", error))
+    }
+
+    /// The node that leads a shard.
+    pub fn leader_of(&self, shard: &Shard) -> Option<u32> {
+        self.members().ok()?.iter().find(|member| Some(member.id) == shard.leader)?.node
+    }
+
+    /// Asks for a shard that begins at a slot.
+    pub fn split(&self, at: u16) -> Result<(), Problem> {
+        self.reshard("split", Some(json!({ "at": at })))
+    }
+
+    /// Asks for one move.
+    pub fn move_replica(&self, Move { shard, from, to }: Move) -> Result<(), Problem> {
+        self.reshard("move", Some(json!({ "shard": shard, "from": from, "to": to })))
+    }
+
+    /// Asks for moves until the nodes have about as much.
+    pub fn balance(&self) -> Result<(), Problem> {
+        self.reshard("balance", None)
+    }
+
+    fn reshard(&self, verb: &str, body: Option<Value>) -> Result<(), Problem> {
+        self.note_members(crashes::CHANGING);
+        self.ask_any(&format!("/v1/shards/{verb}"), &Request::Post(body)).map(drop)
+    }
+
+    /// Waits until each shard has a leader, and nothing is left to do.
+    pub fn wait_until_steady(&self) -> Result<Shards, Problem> {
+        let steady = retry_for(STEADY_MAX, || {
+            let view = self.shards()?;
+            match view.is_steady {
+                true => Ok(view),
+                false => Err(Problem::new("the shards do not come to rest", format!("{view:?}"))),
+            }
+        });
+        steady.inspect(|_| self.note_members(crashes::SETTLED))
+    }
+
+    /// After a split every node has every shard. Only a balance leaves nodes that have to ask others.
+    pub(super) fn spread(&self) -> Result<(), Problem> {
+        let Some(count @ 2..) = self.options().shards else { return Ok(()) };
+        retry_for(STEADY_MAX, || self.reshard("split", Some(json!({ "shards": count }))))?;
+        self.wait_until_steady()?;
+        retry_for(STEADY_MAX, || self.balance())?;
+        self.wait_until_steady().map(drop)
+    }
+
+    /// A removal that was given up leaves a member that takes no replicas. Such stay after all.
+    pub(super) fn keep_leaving(&self) -> Result<(), Problem> {
+        let keep = |id| self.ask_any(&format!("/v1/members/{id}/undrain"), &Request::Post(None));
+        self.shards()?.leaving.into_iter().try_for_each(|id| keep(id).map(drop))
+    }
+}
