@@ -603,6 +603,8 @@ source "$(dirname "$0")/features.sh"
 source "$(dirname "$0")/import.sh"
 # shellcheck source=benches/replicas.sh
 source "$(dirname "$0")/replicas.sh"
+# shellcheck source=benches/shards.sh
+source "$(dirname "$0")/shards.sh"
 
 # ---- one row after the other, each in a process of its own, so that one may fail ----
 

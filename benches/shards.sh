@@ -1,0 +1,106 @@
+# Rows of compare.sh: what shards cost, and what it takes to split and to move one.
+#
+# shellcheck shell=bash disable=SC2154,SC2317 # compare.sh has the variables, and calls rows by name
+
+all+=(shards shards-3 shards-idle split-and-move)
+
+# N ARGUMENT...: talus cluster, at the node of that number
+cluster_at() { "$bin/talus" cluster "${@:2}" --url "http://127.0.0.1:$((port + 10 * $1 + 1))"; }
+
+# COUNT N
+split_into() { cluster_at "$2" split --shards "$1" >/dev/null 2>&1; }
+
+# WHAT TARGET ADDRESSES OTHER_ADDRESSES LOAD_OPTION...
+split_beside_whole() {
+  local split=$3 whole=$4 options=("${@:5}")
+  ours() { load ops --addresses "$split" "${options[@]}"; }
+  theirs() { load ops --addresses "$whole" "${options[@]}"; }
+  compare "$1" "$2"
+}
+
+row_shards() {
+  local count whole=127.0.0.1:$((port + 10))
+  one_talus
+  talus_node 1
+  await talus1 cluster_at 1 health
+  for count in 2 8 16; do
+    split_into "$count" 0
+    split_beside_whole "SET 50 x pipeline 16, $count shards and one" "$([ "$count" = 8 ] && echo 0.95 || echo –)" \
+      "$talus" "$whole" --mode redis-set --pipeline 16
+  done
+  split_beside_whole 'SET 50, 16 shards and one' – "$talus" "$whole" --mode redis-set
+  split_beside_whole 'GET 50 x pipeline 16, 16 shards and one' – "$talus" "$whole" --mode redis-get --pipeline 16
+}
+
+row_shards-3() {
+  local n whole=$((port + 30))
+  three_talus
+  split_into 8 0
+  talus_node 3
+  await talus3 cluster_at 3 health
+  for n in 4 5; do talus_node "$n" --join "127.0.0.1:$whole"; done
+  is_three() { cluster_at 3 status | grep -q 'of 3 voters, 3 there'; }
+  await talus3 is_three
+  split_beside_whole 'SET 50 x pipeline 16, three nodes, 8 shards and one' – \
+    "$(three "$port")" "$(three "$whole")" --mode redis-set --pipeline 16
+}
+
+# Per cent of a core that the first node takes.
+busy() {
+  local before
+  ticks() { awk '{ print $14 + $15 }' "/proc/${pids[talus0]}/stat"; }
+  before=$(ticks)
+  sleep 20
+  awk "BEGIN { printf \"%.1f\", ($(ticks) - $before) * 100 / $(getconf CLK_TCK) / 20 }"
+}
+
+row_shards-idle() {
+  local one begin
+  three_talus
+  one=("$(busy)" "$(memory)")
+  begin=$EPOCHREALTIME
+  split_into 256 0
+  print_row 'three empty nodes split into 256 shards, s' "$(since "$begin")" – – –
+  sleep 60
+  print_row 'one of them, idle, with 256 shards and with one, % of a core' "$(busy)" "${one[0]}" – '+ 2'
+  print_row 'the same, MiB' "$(memory)" "${one[1]}" – '+ 100'
+}
+
+# COMMAND...: how many seconds it takes, then of one writer meanwhile, in µs, the p99 of the median second and the most
+beside_a_writer() {
+  local begin=$EPOCHREALTIME task
+  ("$@" >/dev/null 2>&1 && since "$begin" >"$dir/took") &
+  task=$!
+  while kill -0 "$task" 2>/dev/null; do
+    "$bin/examples/load" --mode redis-set --addresses "$talus" --clients 1 --seconds 1 --warm-up 0 | tail -n 1
+  done >"$dir/seconds"
+  wait "$task"
+  echo "$(<"$dir/took") $(cut -d, -f7 "$dir/seconds" | median) $(cut -d, -f9 "$dir/seconds" | sort -g | tail -n 1)"
+}
+
+# WHAT COMMAND...
+print_beside_a_writer() {
+  local took p99 most usual
+  read -r _ usual _ < <(beside_a_writer sleep 5)
+  read -r took p99 most < <(beside_a_writer "${@:2}")
+  print_row "$1, s" "$took" – – –
+  print_row 'p99 of one writer meanwhile and before, µs' "$p99" "$usual" "$(awk "BEGIN { printf \"%.2f\", $p99 / $usual }")" '<= 2'
+  print_row 'its slowest write meanwhile, µs' "$most" – – –
+}
+
+row_split-and-move() {
+  local begin id
+  keys=$(scaled 1250000)
+  one_talus --set shards.voters=1
+  fill redis-set "$talus" --value-bytes 4096
+  print_beside_a_writer "split of $keys keys of 4 KB in two, until each half has deleted the other" split_into 2 0
+  talus_node 1 --join "$talus" --set shards.voters=1
+  two_voters() { cluster status | grep -q 'of 2 voters, 2 there'; }
+  await talus1 two_voters
+  id=$(redis-cli -p $((port + 10)) info | tr -d '\r' | sed -n 's/^raft_node_id://p')
+  print_beside_a_writer 'move of one half to another node' cluster_at 0 move 8192 --from 1 --to "$id"
+  begin=$EPOCHREALTIME
+  cp -r --reflink=never "$dir"/talus1/life-1/shard-8193.*/ "$dir/copy"
+  sync -f "$dir/copy"
+  print_row "cp and sync of its files ($(du -sm "$dir/copy" | cut -f1) MiB), s" "$(since "$begin")" – – –
+}
