@@ -42,6 +42,7 @@ pub const PARTS: &[(&str, &[Source])] = &[
         page!("console"),
         page!("monitoring"),
         page!("grow"),
+        page!("shards"),
         page!("upgrade"),
         page!("backup"),
         page!("tune"),
