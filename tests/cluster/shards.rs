@@ -131,16 +131,27 @@ fn compare(client: Client, model: &Node, goes_on: impl Fn() -> bool) -> usize {
         }
         let [found, expected] = clients.each_mut().map(|it| it.pipeline(&round).unwrap());
         for (request, (found, expected)) in round.iter().zip(found.iter().zip(&expected)) {
-            assert_eq!(found, expected, "{request:?}");
+            assert_eq!(in_order(request, found), in_order(request, expected), "{request:?}");
         }
         std::thread::sleep(std::time::Duration::from_millis(20));
     };
     (0..TAGS).cycle().take_while(|_| goes_on()).map(&mut play).count()
 }
 
-fn dumps(node: &Node) -> Vec<Reply> {
+/// Each cluster has its own order of the elements of a large hash or set.
+fn in_order(request: &[Bytes], reply: &Reply) -> Vec<String> {
+    let has_no_order = matches!(find(request).unwrap().group, Group::Hash | Group::Set);
+    let mut parts = match reply {
+        Reply::Array(parts) if has_no_order => parts.iter().map(flat).collect(),
+        reply => vec![format!("{reply:?}")],
+    };
+    parts.sort();
+    parts
+}
+
+fn digests(node: &Node) -> Vec<Reply> {
     let keys = (0..TAGS).flat_map(|tag| keys().into_iter().map(move |key| tagged(tag, &key)));
-    let requests = Vec::from_iter(keys.map(|key| vec!["DUMP".into(), key]));
+    let requests = Vec::from_iter(keys.map(|key| vec!["DEBUG".into(), "DIGEST-VALUE".into(), key]));
     let mut client = node.client().unwrap();
     requests.chunks(50).flat_map(|some| client.pipeline(some).unwrap()).collect()
 }
@@ -180,7 +191,7 @@ fn three_nodes_grow_to_six_with_sixteen_shards_and_shrink_and_no_request_fails()
     assert!(tallies.iter().all(|it| it.uncertain == 0 && it.refused.is_empty()));
     assert_found(&addresses[0], &tallies);
     assert_eq!(node.say("GET count"), counted.to_string());
-    assert!(dumps(node) == dumps(&model.nodes[0]), "the data differ");
+    assert!(digests(node) == digests(&model.nodes[0]), "the data differ");
     let written: usize = tallies.iter().map(|it| it.acknowledged.len()).sum();
     let size = |node: &Node| node.say("DBSIZE").parse::<usize>().unwrap();
     assert_eq!(size(node), size(&model.nodes[0]) + written + 1);

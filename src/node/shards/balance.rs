@@ -79,8 +79,9 @@ impl Layout {
     }
 
     /// Whether no move would help, also when those that are away come back.
-    pub fn is_balanced(self) -> bool {
-        Self { away: BTreeSet::new(), stuck: BTreeSet::new(), ..self }.next_move(true).is_none()
+    pub fn is_balanced(&self) -> bool {
+        let (away, stuck) = Default::default();
+        Self { away, stuck, ..self.clone() }.next_move(true).is_none()
     }
 
     /// All moves from here on.
