@@ -137,6 +137,8 @@ fn an_older_version_neither_joins_nor_goes_on() {
     cluster.nodes[1].run_as(next_version());
     cluster.nodes[1].restart();
     cluster.await_health();
+    // Of two voters none has had a quorum meanwhile, so an election may come yet. No digest is had across one.
+    std::thread::sleep(std::time::Duration::from_secs(3));
     cluster.assert_equal_digests();
 }
 
