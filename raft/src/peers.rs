@@ -30,6 +30,8 @@ pub enum Purpose {
     Append,
     /// Heartbeats, votes, read indexes: small and urgent.
     Control,
+    /// Probes. All shards go by them, so they do not queue up behind the votes of all shards.
+    Probe,
     /// Snapshots.
     Snapshot,
     /// The services of the layers above.
@@ -64,6 +66,10 @@ impl Default for PeerOptions {
 /// HTTP/2 windows: what may be in flight before the receiver has read it.
 const STREAM_WINDOW: u32 = 8 << 20;
 const CONNECTION_WINDOW: u32 = 16 << 20;
+
+/// So many calls of one connection may be given up before they are read. More pass for an attack, and end the connection.
+/// A node that was held up finds several of each shard; to drop the others, too, would make all shards ask again.
+const GIVEN_UP_MAX: usize = 16 << 10;
 
 /// What bytes travel over.
 pub trait Wire: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -204,6 +210,7 @@ pub fn server() -> tonic::transport::Server {
         .http2_keepalive_timeout(Some(options.keepalive_timeout))
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
+        .http2_max_pending_accept_reset_streams(Some(GIVEN_UP_MAX))
 }
 
 #[cfg(test)]

@@ -22,7 +22,7 @@ use crate::config::Config;
 use crate::server::Server;
 use crate::tls::{self, refusal};
 
-/// Handshakes at a time at one address. A member needs five connections.
+/// Handshakes at a time at one address. A member needs six connections.
 const HANDSHAKES_MAX: usize = 32;
 /// The first byte that a client of TLS sends.
 const TLS_HANDSHAKE: u8 = 22;

@@ -15,6 +15,7 @@ mod priority;
 mod room;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -137,7 +138,7 @@ pub(crate) async fn probe(
     address: &str,
 ) -> Result<wire::ProbeReply, Status> {
     let Sender { probes, speakers, .. } = sender;
-    let client = peers.consensus(address, Purpose::Control);
+    let client = peers.consensus(address, Purpose::Probe);
     let mut client = client.map_err(|bad| Status::unavailable(bad.to_string()))?;
     let (route, rpc) = (Some(sender.route_between(id, (0, 0))), probes.addresses.own.rpc.clone());
     let asked = Instant::now();
@@ -215,6 +216,16 @@ impl<S: StateMachine> Consensus<S> {
             true => self.probes().leads.lock().len(),
             false => self.probes().led_by.lock().get(&node_of(id)).map_or(0, Vec::len),
         }
+    }
+
+    /// A number that changes with who is present, as which process, and what it leads.
+    pub fn news_of_nodes(&self) -> u64 {
+        let (probes, mut hasher) = (self.probes(), DefaultHasher::new());
+        let present = |(id, sample): (&NodeId, &Sample)| (*id, sample.is_present());
+        probes.samples.lock().iter().map(present).for_each(|it| it.hash(&mut hasher));
+        probes.led_by.lock().hash(&mut hasher);
+        probes.arrivals.load(Ordering::Relaxed).hash(&mut hasher);
+        hasher.finish()
     }
 
     /// Has all members asked from now on: the cluster has shards with data.
