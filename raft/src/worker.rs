@@ -237,7 +237,7 @@ impl<S: StateMachine> Worker<S> {
         applier: Applier<S>,
         jobs_max: usize,
         on_fault: OnFault,
-    ) -> io::Result<(Self, oneshot::Receiver<()>)> {
+    ) -> (Self, oneshot::Receiver<()>) {
         let (jobs, queue) = mpsc::channel(jobs_max);
         let (ended, end) = oneshot::channel();
         let (applier, waiting) = (Arc::new(Mutex::new(applier)), Arc::default());
@@ -252,8 +252,8 @@ impl<S: StateMachine> Worker<S> {
             let _ = run(&applier, queue, &waiting, &on_fault).await;
             drop(applier);
             let _ = ended.send(());
-        })?;
-        Ok((worker, end))
+        });
+        (worker, end)
     }
 
     /// Queues a job, waiting for room.
