@@ -10,6 +10,12 @@ use tokio::runtime::Handle;
 
 use crate::keyspace::Keyspace;
 
+/// So many threads as are set, or if that is 0 one for so many cores, and for those that are left.
+pub fn count(set: u32, cores_each: usize) -> usize {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    if set == 0 { cores.div_ceil(cores_each) } else { set as usize }
+}
+
 /// Some of the threads of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Place {

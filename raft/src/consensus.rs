@@ -68,7 +68,7 @@ impl<S: StateMachine> LogStore<S> for ShardLog {
 }
 
 /// A handle to one shard; clones share it.
-pub struct Consensus<S: StateMachine>(Arc<Inner<S>>);
+pub struct Consensus<S: StateMachine>(pub(crate) Arc<Inner<S>>);
 
 impl<S: StateMachine> Clone for Consensus<S> {
     fn clone(&self) -> Self {
@@ -187,7 +187,7 @@ impl<S: StateMachine> Consensus<S> {
             machine,
             log,
             peers: system.peers.clone(),
-            options: Options::clone(&system.options),
+            options: system.options.with_data(),
             on_fault: Arc::clone(&system.on_fault),
             on_stage: Arc::clone(&system.on_stage),
         };
@@ -228,8 +228,7 @@ impl<S: StateMachine> Consensus<S> {
             tasks: tasks.clone(),
         };
         let (name, fault) = (format!("shard-{shard}"), Arc::clone(&on_fault));
-        let started = Worker::start(name, applier, options.apply_chunks_max, fault);
-        let (worker, ended) = started.map_err(io)?;
+        let (worker, ended) = Worker::start(name, applier, options.apply_chunks_max, fault);
         let local = Arc::new(LocalReads::new(node));
         let growth = Arc::new(Growth::new(options.log_bytes_kept));
         let observed = Observed {

@@ -56,6 +56,8 @@ pub struct Options {
     pub snapshot_chunk_bytes: usize,
     /// Limit on the bandwidth of a snapshot's transfer.
     pub snapshot_bytes_per_second: Option<u64>,
+    /// A further limit for those of shards with data.
+    pub move_bytes_per_second: Option<u64>,
     /// A transfer or a stream that makes no progress for this long is given up.
     pub idle_timeout: Duration,
     /// How long a receiver may take to look what it has of a snapshot, and to install one that has
@@ -91,6 +93,7 @@ impl Default for Options {
             log_bytes_kept: 256 << 20,
             snapshot_chunk_bytes: 512 << 10,
             snapshot_bytes_per_second: None,
+            move_bytes_per_second: None,
             idle_timeout: Duration::from_secs(10),
             install_timeout: Duration::from_secs(300),
             read_timeout: Duration::from_secs(3),
@@ -123,6 +126,9 @@ impl Options {
             max_append_entries: Some(4096),
             // What is committed waits in the log while the state machine is busy, not in consensus.
             state_machine_channel_size: Some(1 << 20),
+            // Room for these is made ahead in each shard. Few entries are proposed at a time, and nobody reads their stages.
+            api_batch_capacity: 64,
+            log_stage_capacity: Some(1),
             // Snapshots and purges are ours to trigger: by bytes, not by entries.
             snapshot_policy: SnapshotPolicy::Never,
             max_in_snapshot_log_to_keep: u64::MAX,
@@ -133,6 +139,12 @@ impl Options {
             ..Config::default()
         }
         .validate()
+    }
+
+    /// Those of a shard with data, beside a system shard that has these.
+    pub(crate) fn with_data(&self) -> Self {
+        let limits = self.snapshot_bytes_per_second.into_iter().chain(self.move_bytes_per_second);
+        Self { snapshot_bytes_per_second: limits.min(), ..self.clone() }
     }
 
     /// The lease a follower grants to its leader.

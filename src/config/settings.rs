@@ -351,6 +351,9 @@ settings! {
         log_keep_bytes: Bytes = "256mb" .redis("repl-backlog-size").within(MB, 1024 * GB).share(4).of_disk(32).live();
         /// A snapshot is sent no faster than this per second; 0 is no limit.
         snapshot_bytes_per_s: Bytes = "0";
+        /// Threads for the consensus of all shards, and for the traffic between nodes; 0 is one for every four cores, at
+        /// least one.
+        threads: u32 = "0" .within(0, 128);
         /// How far a learner may be behind, in log entries, when it becomes a voter.
         catch_up_entries_max: u64 = "1024" .within(1, 1_000_000_000);
         /// How long a promotion waits for the learner to catch up.
@@ -438,6 +441,9 @@ settings! {
         split_bytes: Bytes = "0" .live();
         /// Whether replicas are moved unasked until the nodes have about as much, as when one has joined.
         balance: bool = "false" .live();
+        /// A replica that moves, or has fallen far behind, gets its data no faster than this per second; 0 is no limit.
+        /// `raft.snapshot_bytes_per_s` holds, too.
+        move_bytes_per_s: Bytes = "32mb";
     }
 
     /// Backups, and the archive of the log; `talus backup` takes, schedules and restores them. The same on

@@ -65,15 +65,12 @@ pub use shards::{Change, change_of_members, is_removed};
 /// One line about what is wrong, before anything was written, when the node cannot start.
 pub fn run(live: Live, original_is_gone: bool) -> Result<(), Failure> {
     let config = live.config();
+    server::Allocator::tend_when_idle();
     if let Some(memory) = live.memory() {
         server::Allocator::fit(memory.bytes);
     }
-    let threads = match config.server.io_threads {
-        0 => std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2)),
-        threads => threads as usize,
-    };
     let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(threads)
+        .worker_threads(crate::threads::count(config.server.io_threads, 2))
         .thread_name("client")
         .thread_stack_size(raft::STACK_BYTES)
         .enable_all()

@@ -29,7 +29,7 @@ use crate::members::Caller;
 use crate::router::{Broadcast, Router, RouterContext};
 use crate::server::{Observers, Pause, Replica, Server, Shards};
 use crate::telemetry::Metrics;
-use crate::threads::Threads;
+use crate::threads::{self, Threads};
 use crate::tls::Tls;
 pub(super) use settings::{Packers, store_options};
 use settings::{on_stage, raft_options, router_limits, wal_options};
@@ -82,7 +82,7 @@ impl Parts {
         data: DataDir,
         listeners: Vec<TcpListener>,
     ) -> Result<Self, Failure> {
-        let runtime = raft::runtime(1)
+        let runtime = raft::runtime(threads::count(live.config().raft.threads, 4))
             .map_err(|error| Failure::new(format!("cannot start threads: {error}")))?;
         let peers = tls.peers(runtime.handle().clone());
         let threads = Threads::new(Handle::current(), runtime.handle().clone());

@@ -4,7 +4,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use resp::{Reply, ReplyError};
 use tikv_jemalloc_ctl::stats_print::{Options, stats_print};
-use tikv_jemalloc_ctl::{Access, AsName, arenas, epoch, stats};
+use tikv_jemalloc_ctl::{
+    Access, AsName, arenas, background_thread, epoch, max_background_threads, stats,
+};
 
 use super::process;
 use crate::server::Server;
@@ -57,6 +59,12 @@ impl Allocator {
             active: bytes(stats::active::read()),
             resident: bytes(stats::resident::read()),
         }
+    }
+
+    /// Has it give freed pages back when their time is over. By itself it does so only while it is used.
+    pub fn tend_when_idle() {
+        // Where it has no threads for that, MEMORY PURGE does it.
+        let _ = max_background_threads::write(1).and_then(|()| background_thread::write(true));
     }
 
     /// Fits it to the memory that the process may have. It keeps pages that were freed for ten seconds, some tens of
