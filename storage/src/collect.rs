@@ -2,6 +2,7 @@
 //!
 //! Compactions drop it one day, if writes go on. When it is much, a thread of its own compacts at once.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
@@ -27,6 +28,7 @@ pub(crate) struct Deleted([AtomicU64; USERS.len()]);
 /// megabytes.
 const USERS: [(Column, u64); 3] =
     [(Column::Meta, DEAD_KEYS_MIN), (Column::Chunks, 2_000), (Column::Pages, 10_000)];
+const COLUMNS: [Column; 3] = [USERS[0].0, USERS[1].0, USERS[2].0];
 
 impl Deleted {
     /// Counts rows.
@@ -58,14 +60,22 @@ impl Deleted {
 /// Compacts all that users have written, until done or told to stop.
 pub(crate) fn collect_all(core: &Core, is_stopping: impl Fn() -> bool) -> Result<()> {
     core.dead_keys.store(0, Ordering::Relaxed);
-    collect(core, &USERS.map(|(column, _)| column), is_stopping)
+    collect(core, &COLUMNS, &(0..0), is_stopping)
 }
 
-/// Compacts some columns, a range of slots at a time.
-fn collect(core: &Core, columns: &[Column], is_stopping: impl Fn() -> bool) -> Result<()> {
+/// Compacts some columns, a range of slots at a time, but for those that lie within the `spared` ones.
+fn collect(
+    core: &Core,
+    columns: &[Column],
+    spared: &Range<u16>,
+    is_stopping: impl Fn() -> bool,
+) -> Result<()> {
     expose_garbage(core, &is_stopping)?;
     core.deleted.clear(columns);
-    for part in core.rocks.parts() {
+    let slot = |first_byte: u8| u16::from(first_byte) << 8;
+    let is_spared =
+        |part: &Range<u8>| spared.start <= slot(part.start) && slot(part.end) <= spared.end;
+    for part in core.rocks.parts().filter(|part| !is_spared(part)) {
         wait_for_room(core, Duration::ZERO, &is_stopping)?;
         while !is_stopping() && !columns.iter().all(|column| core.rocks.compact(*column, &part)) {
             tracing::warn!("a compaction has failed, and will be tried again");
@@ -98,6 +108,10 @@ fn expose_garbage(core: &Core, is_stopping: impl Fn() -> bool) -> Result<()> {
     core.drop_dead_spaces()
 }
 
+fn are_many_dead(core: &Core, keys: u64) -> bool {
+    core.dead_keys.load(Ordering::Relaxed) >= DEAD_KEYS_MIN.max(keys / 2)
+}
+
 /// Runs at most one collection in the background.
 #[derive(Default)]
 pub(crate) struct Collector {
@@ -107,21 +121,34 @@ pub(crate) struct Collector {
 }
 
 impl Collector {
+    /// Whether a collection runs, or may become due although nothing is written.
+    pub fn has_work_ahead(&self, core: &Core) -> bool {
+        let keys = core.read().root.keys();
+        self.is_running()
+            || core.collections_asked.load(Ordering::Relaxed) > 0
+            || core.foreign_to_collect.load(Ordering::Relaxed) > 0
+            || are_many_dead(core, keys)
+            || !core.deleted.due(core, keys).is_empty()
+    }
+
+    fn is_running(&self) -> bool {
+        self.thread.as_ref().is_some_and(|thread| !thread.is_finished())
+    }
+
     /// Begins a collection if it is worth while, or asked for.
     pub fn collect_if_due(&mut self, core: &Arc<Core>) {
-        if self.thread.as_ref().is_some_and(|thread| !thread.is_finished()) {
+        if self.is_running() {
             return;
         }
         let keys = core.read().root.keys();
-        let dead = core.dead_keys.load(Ordering::Relaxed);
         // While somebody reads the dead keys, they cannot go.
-        let are_many_dead =
-            dead >= DEAD_KEYS_MIN && dead >= keys / 2 && !core.are_dead_spaces_held();
+        let are_many_dead = are_many_dead(core, keys) && !core.are_dead_spaces_held();
         let has_rested = self.begun.is_none_or(|begun| begun.elapsed() >= PERIOD);
         let columns = if has_rested { core.deleted.due(core, keys) } else { Vec::new() };
         let asked = core.collections_asked.load(Ordering::Relaxed);
         let is_all_due = are_many_dead || asked > 0;
-        if !is_all_due && columns.is_empty() {
+        let foreign = core.foreign_to_collect.load(Ordering::Relaxed);
+        if !is_all_due && foreign == 0 && columns.is_empty() {
             return;
         }
         self.begun = Some(Instant::now());
@@ -130,8 +157,13 @@ impl Collector {
             let is_stopping = || is_stopping.load(Ordering::Relaxed);
             let collected = match is_all_due {
                 true => collect_all(&core, is_stopping),
-                false => collect(&core, &columns, is_stopping),
+                false if foreign > 0 => {
+                    let own = core.only_slots.lock().clone();
+                    collect(&core, &COLUMNS, &own, is_stopping)
+                }
+                false => collect(&core, &columns, &(0..0), is_stopping),
             };
+            core.foreign_to_collect.fetch_sub(foreign, Ordering::Relaxed);
             core.collections_asked.fetch_sub(asked, Ordering::Relaxed);
             if let Err(error) = collected {
                 core.fail(&error);

@@ -22,6 +22,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
+use crate::Millis;
 use crate::ahead::{ReadTime, Readers};
 use crate::cache::{Cache, Owner};
 use crate::collect::Deleted;
@@ -58,6 +59,8 @@ pub(crate) struct Published {
     pub applied: Option<Bytes>,
     /// The root or the applied record changed since the last drain began.
     pub is_root_dirty: bool,
+    /// How many transactions were published.
+    pub commits: u64,
     /// How often frozen rows were let go.
     pub drains: u64,
     /// Which keys there may be.
@@ -89,7 +92,6 @@ pub(crate) struct Counters {
     pub rocks_reads: AtomicU64,
     pub drained_rows: AtomicU64,
     pub expired: AtomicU64,
-    pub commits: AtomicU64,
 }
 
 impl Counters {
@@ -119,6 +121,8 @@ pub(crate) struct Core {
     pub counters: Counters,
     /// No row of the expiry index in RocksDB that is still valid has a deadline before this.
     pub expiry_floor: AtomicU64,
+    /// After so many commits that was the first deadline. It is asked for all the time, also of stores that are idle.
+    pub next_deadline: Mutex<Option<(u64, Option<Millis>)>>,
     pub readers: Readers,
     pub read_time: ReadTime,
     /// Keys in spaces that died since their rows were last collected.
@@ -132,13 +136,15 @@ pub(crate) struct Core {
     pub compactions_wait: AtomicBool,
     /// The same of a collection, which first makes sure that all garbage may be dropped.
     pub collections_wait: AtomicBool,
-    /// Threads that wait for room on the disk.
-    pub awaiting_room: AtomicU64,
+    /// Threads of all stores that wait for room on the disk.
+    pub awaiting_room: Arc<AtomicU64>,
     pub cursors: Cursors,
     /// No key of other slots than these is left in RocksDB.
     pub only_slots: Mutex<Range<u16>>,
     /// Whether foreign rows were deleted that no compaction has been asked to drop yet.
     pub has_deleted_foreign: AtomicBool,
+    /// How often all of them were, without a compaction since.
+    pub foreign_to_collect: AtomicU64,
     open: Open,
     /// Snapshots that are being read.
     pub held: Held,
@@ -171,6 +177,7 @@ impl Core {
             signal: Signal::default(),
             counters: Counters::default(),
             expiry_floor: AtomicU64::new(0),
+            next_deadline: Mutex::default(),
             readers: shared.readers.clone(),
             read_time: ReadTime::default(),
             dead_keys: AtomicU64::new(0),
@@ -178,10 +185,11 @@ impl Core {
             collections_asked: AtomicU64::new(0),
             compactions_wait: AtomicBool::new(false),
             collections_wait: AtomicBool::new(false),
-            awaiting_room: AtomicU64::new(0),
+            awaiting_room: shared.awaiting_room.clone(),
             cursors: Cursors::default(),
             only_slots: Mutex::new(0..SLOTS),
             has_deleted_foreign: AtomicBool::new(false),
+            foreign_to_collect: AtomicU64::new(0),
             open: shared.open(),
             held: Held::default(),
             fault: OnceLock::new(),

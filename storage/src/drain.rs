@@ -3,9 +3,12 @@
 //! A drain freezes the dirty rows with the root row that belongs to them, writes both in one
 //! batch, makes the cache agree, and lets go of the frozen rows. Commits and reads go on
 //! meanwhile; they are held up only for the two moments in which the tables change hands.
+//!
+//! The thread that drains ends when it has nothing ahead, and the next commit starts another: most stores of a node may be idle.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -16,17 +19,14 @@ use crate::cache::Owner;
 use crate::collect::Collector;
 use crate::collections::{self, PAGE_BYTES};
 use crate::core::{Core, Counters, Frozen};
-use crate::error::Result;
+use crate::error::{Fault, Result};
 use crate::layout::{ROOT_KEY, space_in};
 use crate::options::Options;
 use crate::prefetch::ROW_BYTES;
 use crate::row::{Column, Row};
 use crate::table::{Dirty, PARTS, Table};
 
-/// After this time the drain thread looks for garbage although nobody has written.
-const LOOK_AFTER: Duration = Duration::from_secs(30);
-
-/// The same while it learns which keys there are.
+/// [`Options::look_after`] while the store learns which keys there are.
 const LEARN_AFTER: Duration = Duration::from_millis(10);
 
 /// See [`head`].
@@ -50,19 +50,23 @@ struct State {
     is_full: bool,
     is_stopping: bool,
     has_failed: bool,
+    is_running: bool,
+    /// The one that runs, or ran last.
+    thread: Option<JoinHandle<()>>,
 }
 
 impl Signal {
-    /// There is something to drain; at once, if the tables are full.
-    pub fn notify(&self, is_full: bool) {
+    /// Waits for the end of the thread, which was [stopped](Self::stop).
+    pub fn join(&self) {
+        let thread = self.state.lock().thread.take();
+        thread.into_iter().for_each(|thread| _ = thread.join());
+    }
+
+    /// The thread has nothing ahead. False if there is news, and it has to stay.
+    fn leave(&self) -> bool {
         let mut state = self.state.lock();
-        let is_news = !state.is_dirty || (is_full && !state.is_full);
-        state.is_dirty = true;
-        state.is_busy = true;
-        state.is_full |= is_full;
-        if is_news {
-            self.wake.notify_one();
-        }
+        state.is_running = state.is_dirty;
+        !state.is_running
     }
 
     /// The thread is to end.
@@ -97,8 +101,9 @@ impl Signal {
     }
 
     /// Waits until a drain is due: the tables are full, or nobody has committed for a while, or
-    /// rows have waited long enough; or until it is time to look around. `false` if the thread is to end.
-    fn wait_for_work(&self, options: &Options, look_after: Duration) -> bool {
+    /// rows have waited long enough; or until it is time to look around. Returns whether anybody has committed; nothing if
+    /// the thread is to end.
+    fn wait_for_work(&self, options: &Options, look_after: Duration) -> Option<bool> {
         let Options { idle_after, drain_after, .. } = *options;
         let mut state = self.state.lock();
         if !state.is_dirty && !state.is_stopping {
@@ -110,17 +115,18 @@ impl Signal {
             self.wake.wait_for(&mut state, idle_after);
             waited += idle_after;
         }
-        (state.is_dirty, state.is_full) = (false, false);
-        !state.is_stopping
+        state.is_full = false;
+        let is_dirty = std::mem::take(&mut state.is_dirty);
+        (!state.is_stopping).then_some(is_dirty)
     }
 }
 
-/// What the drain thread does until it is stopped or fails.
-pub(crate) fn run(core: &Arc<Core>) {
+/// What the drain thread does until it is stopped, fails or leaves.
+fn run(core: &Arc<Core>) {
     let mut collector = Collector::default();
     let mut next_key = Vec::new();
-    let look_after = || if core.learns_keys() { LEARN_AFTER } else { LOOK_AFTER };
-    while core.signal.wait_for_work(&core.options, look_after()) {
+    let look_after = || if core.learns_keys() { LEARN_AFTER } else { core.options.look_after };
+    while let Some(was_dirty) = core.signal.wait_for_work(&core.options, look_after()) {
         if let Err(error) = core.drain() {
             tracing::error!(%error, "drain failed");
             return;
@@ -134,17 +140,43 @@ pub(crate) fn run(core: &Arc<Core>) {
             return core.fail(&error);
         }
         collector.collect_if_due(core);
+        let has_work_ahead = || core.learns_keys() || collector.has_work_ahead(core);
+        if !was_dirty && !has_work_ahead() && core.signal.leave() {
+            return;
+        }
     }
 }
 
 impl Core {
+    /// There is something for the thread to do; at once, if the tables are full.
+    pub fn notify(self: &Arc<Self>, is_full: bool) {
+        let mut state = self.signal.state.lock();
+        let is_news = !state.is_dirty || (is_full && !state.is_full);
+        (state.is_dirty, state.is_busy) = (true, true);
+        state.is_full |= is_full;
+        if state.is_running && is_news {
+            self.signal.wake.notify_one();
+        } else if !state.is_running && !state.is_stopping && self.options.background {
+            // The last one holds the store for a moment after it has left.
+            state.thread.take().into_iter().for_each(|thread| _ = thread.join());
+            let (core, thread) = (Arc::clone(self), std::thread::Builder::new());
+            match thread.name("talus-drain".into()).spawn(move || run(&core)) {
+                Ok(thread) => (state.thread, state.is_running) = (Some(thread), true),
+                Err(error) => {
+                    drop(state);
+                    self.fail(&Fault::Stopped(format!("no thread for drains: {error}")).into());
+                }
+            }
+        }
+    }
+
     /// Sees to it that what was just published will be drained, and waits if too much is dirty.
-    pub fn after_commit(&self, dirty_bytes: usize) -> Result<()> {
+    pub fn after_commit(self: &Arc<Self>, dirty_bytes: usize) -> Result<()> {
         let is_full = dirty_bytes >= self.dirty_bytes_max();
         if !self.options.background {
             return if is_full { self.drain() } else { Ok(()) };
         }
-        self.signal.notify(is_full);
+        self.notify(is_full);
         let limit = self.dirty_bytes_max().saturating_mul(2);
         if dirty_bytes >= limit {
             self.signal.wait_for_room(|| self.read().active.bytes < limit);
@@ -310,4 +342,38 @@ fn head(key: &[u8]) -> Head {
     let len = key.len().min(size_of_val(&bytes));
     bytes.as_flattened_mut()[..len].copy_from_slice(&key[..len]);
     bytes.map(u64::from_be_bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Instant;
+
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::{Shared, Store};
+
+    fn await_that(what: &str, holds: impl Fn() -> bool) {
+        let begun = Instant::now();
+        while !holds() {
+            assert!(begun.elapsed() < Duration::from_secs(30), "{what}");
+            std::thread::sleep(Duration::from_micros(100));
+        }
+    }
+
+    #[test]
+    fn an_idle_store_has_no_thread_and_misses_no_commit() {
+        let (dir, short) = (tempfile::tempdir().expect("creates"), Duration::from_micros(300));
+        let options = Options { idle_after: short, look_after: short, ..Options::default() };
+        let store = Store::open(dir.path(), &options, &Shared::new(1 << 20)).expect("opens");
+        for round in 0..200_u64 {
+            let mut txn = store.begin();
+            txn.set_string(&round.to_be_bytes(), b"value", None).expect("sets");
+            store.commit(txn, Bytes::new()).expect("commits");
+            await_that("it is drained", || store.stats().dirty_rows == 0);
+            // The next one comes before, while or after the thread leaves.
+            std::thread::sleep(Duration::from_micros(5 * round));
+        }
+        await_that("the thread leaves", || !store.core.signal.state.lock().is_running);
+    }
 }

@@ -72,6 +72,15 @@ impl Txn<'_> {
 impl Core {
     /// A time before which no key expires; `None` if no key has a deadline.
     pub fn next_deadline(&self) -> Result<Option<Millis>> {
+        let commits = self.read().commits;
+        if let Some((_, known)) = self.next_deadline.lock().filter(|(after, _)| *after == commits) {
+            return Ok(known);
+        }
+        self.find_next_deadline()
+            .inspect(|found| *self.next_deadline.lock() = Some((commits, *found)))
+    }
+
+    fn find_next_deadline(&self) -> Result<Option<Millis>> {
         let from = index_key(self.expiry_floor.load(Ordering::Relaxed));
         let until = end_of(&[EXPIRY_TAG]);
         let rows = || self.rocks.rows(Column::System, from.bytes(), until.as_deref());

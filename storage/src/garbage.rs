@@ -12,6 +12,7 @@ use rocksdb::compaction_filter::CompactionFilter;
 use rocksdb::compaction_filter_factory::{CompactionFilterContext, CompactionFilterFactory};
 
 use crate::layout::{PREFIX_BYTES, space_in};
+use crate::polite::Polite;
 use crate::root::Root;
 
 /// Which spaces are dead: those ever used, but for the living.
@@ -48,8 +49,8 @@ const NAME: &CStr = c"talus.dead-spaces";
 impl CompactionFilterFactory for DropDeadSpaces {
     type Filter = Filter;
 
-    fn create(&mut self, _: CompactionFilterContext) -> Filter {
-        Filter(self.0.load_full())
+    fn create(&mut self, context: CompactionFilterContext) -> Filter {
+        Filter(self.0.load_full(), context.is_manual_compaction.then(Polite::default))
     }
 
     fn name(&self) -> &CStr {
@@ -57,11 +58,12 @@ impl CompactionFilterFactory for DropDeadSpaces {
     }
 }
 
-/// Drops the rows of spaces that were dead when the compaction began.
-pub(crate) struct Filter(Arc<DeadSpaces>);
+/// Drops the rows of spaces that were dead when the compaction began. One that only collects garbage is not in a hurry.
+pub(crate) struct Filter(Arc<DeadSpaces>, Option<Polite>);
 
 impl CompactionFilter for Filter {
-    fn filter(&mut self, _level: u32, key: &[u8], _value: &[u8]) -> CompactionDecision {
+    fn filter(&mut self, _level: u32, key: &[u8], value: &[u8]) -> CompactionDecision {
+        self.1.iter_mut().for_each(|polite| _ = polite.pass(value));
         if key.len() >= PREFIX_BYTES && self.0.contains(space_in(key)) {
             CompactionDecision::Remove
         } else {

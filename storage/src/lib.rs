@@ -51,6 +51,7 @@ mod load;
 mod options;
 mod ordered;
 mod overlay;
+mod polite;
 mod prefetch;
 mod rocks;
 mod room;

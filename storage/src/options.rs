@@ -1,7 +1,7 @@
 //! What a store can be told, and what the stores of a node share.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use rocksdb::{Cache as BlockCache, WriteBufferManager};
@@ -44,6 +44,8 @@ pub struct Options {
     /// No dirty row waits longer than this for a drain to begin. A row that changes often is
     /// drained once in this time; after a crash, that much of the log is applied again.
     pub drain_after: Duration,
+    /// When nobody has written for so long, the thread that drains looks for garbage, and ends unless there may be some.
+    pub look_after: Duration,
     /// Whether the store drains by itself, in a thread of its own, and its files are compacted. If
     /// not, `commit` drains when `dirty_bytes_max` is reached.
     pub background: bool,
@@ -62,6 +64,7 @@ impl Default for Options {
             dirty_bytes_max: None,
             idle_after: Duration::from_millis(200),
             drain_after: Duration::from_secs(5),
+            look_after: Duration::from_secs(10),
             background: true,
             waits_for_room: true,
             memtable_bytes: 32 * MIB,
@@ -78,6 +81,7 @@ pub struct Shared {
     pub(crate) memtables: WriteBufferManager,
     pub(crate) readers: Readers,
     pub(crate) usage: Arc<UsageTable>,
+    pub(crate) awaiting_room: Arc<AtomicU64>,
     stores: Arc<AtomicU32>,
     open: Arc<AtomicU32>,
     budget: Budget,
@@ -143,6 +147,7 @@ impl Shared {
             memtables: WriteBufferManager::new_write_buffer_manager(budget.memtables, false),
             readers: Readers::default(),
             usage: Arc::new(UsageTable::new(1, 0)),
+            awaiting_room: Arc::default(),
             stores: Arc::default(),
             open: Arc::default(),
             budget,

@@ -428,6 +428,8 @@ fn family(
     let block_bytes = if is_read_by_row { 4 << 10 } else { 8 << 10 };
     family.set_block_based_table_factory(&blocks(shared, block_bytes));
     family.set_write_buffer_size(options.memtable_bytes);
+    // The first block is taken at once, and most stores may be idle.
+    family.set_arena_block_size((options.memtable_bytes / 32).clamp(4 << 10, 1 << 20));
     family.set_max_write_buffer_number(4);
     if is_read_by_row {
         family.set_memtable_prefix_bloom_ratio(0.02);

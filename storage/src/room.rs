@@ -21,7 +21,7 @@ use crate::store::Store;
 const PAUSE: Duration = Duration::from_millis(250);
 
 impl Store {
-    /// Whether it waits for room on its disk.
+    /// Whether it, or another store of its node, waits for room on the disk.
     pub fn awaits_room(&self) -> bool {
         self.core.awaiting_room.load(Ordering::Relaxed) > 0
     }

@@ -12,6 +12,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
 
 use rocksdb::{DBRawIterator, WriteBatch};
 
@@ -19,6 +20,7 @@ use crate::core::{Core, Counters};
 use crate::error::Result;
 use crate::header::Entry;
 use crate::layout::{RowKey, slot_in, space_in};
+use crate::polite::Polite;
 use crate::root::{Reader, Root, Space};
 use crate::row::Column;
 use crate::slot::SLOTS;
@@ -27,8 +29,8 @@ use crate::store::Store;
 use crate::txn::Txn;
 use crate::view::View;
 
-/// So many foreign keys are deleted in one batch.
-const KEYS_AT_ONCE: usize = 200_000;
+/// Drains wait no longer than this for a batch of foreign keys.
+const TURN: Duration = Duration::from_millis(200);
 
 /// First slots and ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,9 +75,9 @@ impl Store {
 
     /// Whether its files may still hold foreign rows, and it has the room to get rid of them.
     pub fn has_foreign_rows(&self) -> bool {
-        let Core { collections_asked, collections_wait, .. } = &*self.core;
+        let Core { foreign_to_collect, collections_wait, .. } = &*self.core;
         self.core.has_foreign_rows()
-            || (collections_asked.load(Relaxed) > 0 && !collections_wait.load(Relaxed))
+            || (foreign_to_collect.load(Relaxed) > 0 && !collections_wait.load(Relaxed))
     }
 
     /// What its counts have of foreign keys, for [`Txn::settle`]. Reads them all.
@@ -104,8 +106,9 @@ fn count(
     slots: Range<u16>,
     spaces: &mut BTreeMap<u32, Space>,
 ) -> Result<()> {
-    let mut rows = rows_of(snapshot, &slots);
+    let (mut rows, mut polite) = (rows_of(snapshot, &slots), Polite::default());
     while let Some((key, value)) = rows.item() {
+        polite.pass(value);
         let id = space_in(key);
         let space = spaces.entry(id).or_insert(Space { id, ..Space::default() });
         space.add(&Entry::decode(value)?.header);
@@ -187,9 +190,9 @@ impl Core {
                 self.with_room(|| self.delete_some(&snapshot, slots))?;
             } else {
                 foreign.iter().try_for_each(|slots| rows_of(&snapshot, slots).status())?;
-                *self.only_slots.lock() = root.slots();
                 let has_deleted = self.has_deleted_foreign.swap(false, Relaxed);
-                Counters::add(&self.collections_asked, has_deleted.into());
+                Counters::add(&self.foreign_to_collect, has_deleted.into());
+                *self.only_slots.lock() = root.slots();
                 break;
             }
         }
@@ -206,14 +209,18 @@ impl Core {
     fn delete_some(&self, snapshot: &Snapshot<'_>, slots: &Range<u16>) -> Result<()> {
         let [from, until] = [slots.start, slots.end].map(|slot| RowKey::slot(slot, 0));
         let mut rows = rows_of(snapshot, slots);
-        let (mut batch, mut keys) = (WriteBatch::default(), 0);
-        while let Some((key, value)) = rows.item().filter(|_| keys < KEYS_AT_ONCE) {
+        let (mut batch, mut polite) = (WriteBatch::default(), Polite::default());
+        let begun = Instant::now();
+        while let Some((key, value)) = rows.item() {
             let home = Entry::decode(value)?.body.home();
             if let Some(home) = home.filter(|_| !snapshot.published.root.is_dead(space_in(key))) {
                 batch.put_cf(self.rocks.family(Column::System), home.death(), b"");
             }
-            keys += 1;
+            let has_yielded = polite.pass(value);
             rows.next();
+            if has_yielded && begun.elapsed() > TURN {
+                break;
+            }
         }
         rows.status()?;
         let (buried, end) = (batch.len() as u64, rows.key().unwrap_or(until.bytes()));

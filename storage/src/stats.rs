@@ -127,14 +127,13 @@ impl Store {
             file_bytes: self.file_bytes(),
             live_file_bytes: core.rocks.user_file_bytes(),
             rocks_reads: count(&core.counters.rocks_reads),
-            commits: count(&core.counters.commits),
             drained_rows: count(&core.counters.drained_rows),
             expired: count(&core.counters.expired),
-            is_compacting: count(&core.collections_asked) > 0,
+            is_compacting: count(&core.collections_asked) + count(&core.foreign_to_collect) > 0,
             ..Stats::default()
         };
         let published = core.read();
-        stats.drains = published.drains;
+        (stats.commits, stats.drains) = (published.commits, published.drains);
         for (db, space) in published.root.spaces.iter().filter(|(_, space)| space.keys() > 0) {
             let kinds = Kind::ALL.map(|kind| (kind, space.kinds[kind as usize]));
             stats.dbs.push(DbStats {

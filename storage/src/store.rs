@@ -3,15 +3,15 @@
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use bytes::Bytes;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::MutexGuard;
 
 use crate::Millis;
+use crate::collect;
 use crate::core::{Core, Counters};
-use crate::error::{Fault, Result};
+use crate::error::Result;
 use crate::expiry::raise_floor;
 use crate::limits::Limits;
 use crate::options::{Options, Shared};
@@ -20,12 +20,10 @@ use crate::stats::Stats;
 use crate::touched::Touched;
 use crate::txn::Txn;
 use crate::view::View;
-use crate::{collect, drain};
 
 /// One replica of one shard. Any thread may read; one thread writes.
 pub struct Store {
     pub(crate) core: Arc<Core>,
-    drainer: Mutex<Option<JoinHandle<()>>>,
 }
 
 impl Store {
@@ -34,8 +32,9 @@ impl Store {
     pub fn open(dir: &Path, options: &Options, shared: &Shared) -> Result<Arc<Self>> {
         let rocks = Rocks::open(dir, options, shared)?;
         let core = Arc::new(Core::new(rocks, options.clone(), shared)?);
-        let drainer = if options.background { Some(spawn_drainer(&core)?) } else { None };
-        Ok(Arc::new(Self { core, drainer: Mutex::new(drainer) }))
+        core.notify(false);
+        core.check()?;
+        Ok(Arc::new(Self { core }))
     }
 
     /// Lets its files be removed once nobody holds it any more. What cannot be removed stays.
@@ -94,7 +93,6 @@ impl Store {
         self.core.read_time.note(Duration::ZERO);
         let Txn { mut overlay, state, published, .. } = txn;
         drop(published);
-        Counters::add(&self.core.counters.commits, 1);
         Counters::add(&self.core.counters.expired, state.touched.expired().count() as u64);
         Counters::add(&self.core.dead_values.pending, state.touched.buried);
         let dirty_bytes = {
@@ -103,6 +101,7 @@ impl Store {
             published.root = state.root;
             published.applied = Some(applied);
             published.is_root_dirty = true;
+            published.commits += 1;
             published.active.bytes
         };
         overlay.clear();
@@ -142,9 +141,7 @@ impl Store {
 
     fn end_thread(&self) {
         self.core.signal.stop();
-        if let Some(drainer) = self.drainer.lock().take() {
-            let _ = drainer.join();
-        }
+        self.core.signal.join();
     }
 
     /// The fault a background thread has met, if any. The next commit or drain fails with it, too.
@@ -174,7 +171,7 @@ impl Store {
     /// Has the background thread [compact](Self::compact) soon, whether it is worth while or not.
     pub fn compact_soon(&self) {
         Counters::add(&self.core.collections_asked, 1);
-        self.core.signal.notify(true);
+        self.core.notify(true);
     }
 }
 
@@ -183,12 +180,4 @@ impl Drop for Store {
     fn drop(&mut self) {
         self.end_thread();
     }
-}
-
-fn spawn_drainer(core: &Arc<Core>) -> Result<JoinHandle<()>> {
-    let core = core.clone();
-    std::thread::Builder::new()
-        .name("talus-drain".into())
-        .spawn(move || drain::run(&core))
-        .map_err(|error| Fault::Stopped(format!("no thread for drains: {error}")).into())
 }

@@ -13,7 +13,8 @@ use super::Manifest;
 /// Files that the storage engine never changes once they are written, by their extension. These
 /// may be shared by hard links; anything else is copied.
 const IMMUTABLE: [&str; 2] = ["sst", "blob"];
-const BUFFER: usize = 1 << 20;
+/// So much is read before others get their turn on the core.
+const BUFFER: usize = 128 << 10;
 
 /// Lists a checkpoint with checksums and makes its files durable. Files shared with the snapshot
 /// `known` keep the checksum they have there and are not read again.
@@ -84,6 +85,7 @@ pub(super) fn checksum(path: &Path) -> io::Result<(u64, u32)> {
             count => {
                 size += count as u64;
                 crc.update(&buffer[..count]);
+                std::thread::yield_now();
             }
         }
     }
