@@ -106,17 +106,15 @@ impl Shards {
         slot_at: impl Fn(usize) -> u16,
     ) -> Vec<(Arc<Route>, Vec<usize>)> {
         // All by one map: with a split in between, two of one slot would go different ways.
-        let (routes, mut groups) = (self.routes.load(), BTreeMap::<_, Vec<_>>::new());
-        for at in places {
-            let slot = slot_at(at);
-            groups
-                .entry(routes.partition_point(|route| route.first() <= slot))
-                .or_default()
-                .push(at);
-        }
-        let route =
-            |after: usize| after.checked_sub(1).map_or(&self.system_route, |at| &routes[at]);
-        groups.into_iter().map(|(after, places)| (Arc::clone(route(after)), places)).collect()
+        let routes = self.routes.load();
+        let after = |slot| routes.partition_point(|route| route.first() <= slot);
+        let mut places = Vec::from_iter(places.map(|at| (after(slot_at(at)), at)));
+        places.sort_by_key(|(after, _)| *after);
+        let group = |places: &[(usize, usize)]| {
+            let route = places[0].0.checked_sub(1).map_or(&self.system_route, |at| &routes[at]);
+            (Arc::clone(route), places.iter().map(|(_, at)| *at).collect())
+        };
+        places.chunk_by(|one, other| one.0 == other.0).map(group).collect()
     }
 
     async fn send(&self, way: Way<'_>, route: &Route, items: Vec<&Item>) -> Vec<Reply> {
