@@ -2,7 +2,7 @@
 #
 # shellcheck shell=bash disable=SC2154,SC2317 # compare.sh has the variables, and calls rows by name
 
-all+=(shards shards-3 shards-idle split-and-move)
+all+=(shards shards-3 shards-idle shards-failover split-and-move)
 
 # N ARGUMENT...: talus cluster, at the node of that number
 cluster_at() { "$bin/talus" cluster "${@:2}" --url "http://127.0.0.1:$((port + 10 * $1 + 1))"; }
@@ -64,6 +64,32 @@ row_shards-idle() {
   sleep 60
   print_row 'one of them, idle, with 256 shards and with one, % of a core' "$(busy)" "${one[0]}" – '+ 2'
   print_row 'the same, MiB' "$(memory)" "${one[1]}" – '+ 100'
+}
+
+# Milliseconds from kill -9 of one of three nodes until another has written to all shards. The node is started again.
+without_a_node() {
+  local begin leader other
+  leader=$(for other in 0 1 2; do redis-cli -p $((port + 10 * other)) role | grep -qx master && echo "$other"; done | head -n 1)
+  other=$(((leader + 1) % 3))
+  begin=$EPOCHREALTIME
+  kill -9 "${pids[talus$leader]}"
+  until [ "$(redis-cli -p $((port + 10 * other)) mset $(seq 4000))" = OK ]; do :; done
+  awk "BEGIN { print int(1000 * ($EPOCHREALTIME - $begin)) }"
+  talus_node "$leader"
+}
+
+row_shards-failover() {
+  local count _
+  three_talus
+  for count in 1 16 256; do
+    [ "$count" = 1 ] || split_into "$count" 0
+    for _ in $(seq "$rounds"); do
+      sleep 12
+      without_a_node >>"$dir/without.$count"
+    done
+    print_row "from kill -9 of a leader to a write to all of $count resting shards, ms" \
+      "$(median <"$dir/without.$count")" – – –
+  done
 }
 
 # COMMAND...: how many seconds it takes, then of one writer meanwhile, in µs, the p99 of the median second and the most
