@@ -153,6 +153,8 @@ async fn local_reads<S: StateMachine>(inner: Weak<Inner<S>>, on_fault: OnFault) 
             now.state == ServerState::Leader
         };
         let Some(strong) = inner.upgrade() else { return };
+        // Whether it may rest under another leader, or as one, is yet to be seen.
+        strong.set_resting(false);
         if alone {
             allow_if_alone(&strong).await;
         }

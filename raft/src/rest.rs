@@ -48,7 +48,7 @@ impl<S: StateMachine> Inner<S> {
     }
 
     /// Returns whether that is new.
-    fn set_resting(&self, rests: bool) -> bool {
+    pub(crate) fn set_resting(&self, rests: bool) -> bool {
         let mut times = self.rest.times.lock();
         let is_new = self.rest.is_resting.swap(rests, SeqCst) != rests;
         if is_new {
@@ -78,7 +78,7 @@ impl<S: StateMachine> Consensus<S> {
 
     /// Whether no timer runs in it.
     pub fn is_resting(&self) -> bool {
-        self.inner().rest.is_resting.load(Relaxed)
+        self.0.rest.is_resting.load(Relaxed)
     }
 
     /// Lets a shard with data rest if it may. If not, it is time for [`stand_by`](Self::stand_by). To be repeated

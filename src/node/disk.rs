@@ -19,7 +19,7 @@ use crate::clock::now;
 use crate::config::value::Bytes;
 use crate::config::{Config, Disk};
 use crate::identity::RESERVE;
-use crate::server::Server;
+use crate::server::{Replica, Server};
 
 /// Between two looks at the disk.
 const PERIOD: Duration = Duration::from_millis(50);
@@ -58,9 +58,8 @@ pub(super) fn release_reserve_if_needed(config: &Config, is_awaited: bool) -> Op
 
 fn measure(server: &Server) {
     let (shards, config) = (server.shards.load(), server.config.config());
-    let (replica, replicas) = (&shards.system, shards.replicas());
-    let is_stuck =
-        replicas.iter().any(|it| it.current.load().awaits_room()) || replica.wal.awaits_room();
+    let replica = &shards.system;
+    let is_stuck = replica.current.load().awaits_room() || replica.wal.awaits_room();
     let Some(disk) = release_reserve_if_needed(&config, is_stuck) else { return };
     let dir = Path::new(&config.node.data_dir);
     let min = config.storage.disk_free_min.of(Bytes(disk.bytes)).0;
@@ -75,7 +74,11 @@ fn measure(server: &Server) {
     let room =
         if is_stuck { Room::Exhausted } else { room(disk.free_bytes, &stats, wanted, needed) };
     replica.consensus.set_room(room, disk.free_bytes);
-    replicas.iter().for_each(|it| it.current.load().limit_compactions(disk.free_bytes, &stats));
+    if room != Room::Enough || before != Room::Enough {
+        let limit =
+            |it: &Arc<Replica>| it.current.load().limit_compactions(disk.free_bytes, &stats);
+        shards.replicas().iter().for_each(limit);
+    }
     if room != before {
         crate::server::update_restrictions(server);
     }

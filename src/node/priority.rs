@@ -21,11 +21,14 @@ const SPREAD_ROUNDS: usize = 20;
 /// Looks after it for as long as the node runs.
 pub(super) async fn run(server: Arc<Server>) {
     let (mut standing, mut handing) = (Jobs::default(), Jobs::default());
+    let mut seen = None;
     for round in 0.. {
         let shards = server.shards.load_full();
         let priority =
             if shards.system.is_drained() { 0 } else { server.config.now().node.priority };
-        for replica in shards.replicas() {
+        // Who rests is woken by a use, or by these.
+        let news = Some((priority, shards.system.consensus.news_of_nodes()));
+        for replica in shards.due(round, std::mem::replace(&mut seen, news) != news) {
             let (consensus, shard) = (&replica.consensus, replica.consensus.shard());
             if shard == ShardId::SYSTEM || !consensus.rest() || (priority == 0 && replica.leads()) {
                 standing.start(shard, stand_by(consensus.clone(), priority));

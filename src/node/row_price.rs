@@ -5,21 +5,10 @@ use std::time::Duration;
 
 use crate::server::Server;
 
-/// Stores that rest are measured once in so many seconds.
-const RESTING_S: usize = 4;
-
 /// Follows the size of the data for as long as the node runs.
 pub(super) async fn run(server: Arc<Server>) {
     for second in 0.. {
-        for (at, route) in server.shards.load().routes().iter().enumerate() {
-            route.end_second();
-            if route
-                .replica()
-                .is_some_and(|it| !it.consensus.is_resting() || (at + second) % RESTING_S == 0)
-            {
-                route.measure();
-            }
-        }
+        server.shards.load().measure(second);
         set(&server);
         tokio::time::sleep(Duration::from_secs(1)).await;
     }

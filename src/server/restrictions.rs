@@ -21,17 +21,17 @@ const OVERSHOOT_MAX: u64 = 2;
 /// Keeps the verdict up to date for as long as the node runs.
 pub async fn watch_restrictions(server: Arc<Server>) {
     for round in 0.. {
-        update_in(&server, server.shards.load().awake(round));
+        update_in(&server, server.shards.load().due(round, false));
         tokio::time::sleep(PERIOD).await;
     }
 }
 
 /// Comes to a verdict by the settings as they are now.
 pub fn update(server: &Server) {
-    update_in(server, server.shards.load().replicas().into_iter());
+    update_in(server, server.shards.load().replicas());
 }
 
-fn update_in(server: &Server, replicas: impl Iterator<Item = Arc<Replica>>) {
+fn update_in(server: &Server, replicas: Vec<Arc<Replica>>) {
     let _turn = server.restricting.lock();
     let (shards, config) = (server.shards.load(), server.config.now());
     let is_full = is_full(&shards, &config);

@@ -13,7 +13,9 @@ pub async fn sweep_regularly(server: Arc<Server>) {
     let mut sweeping = Jobs::default();
     for round in 0.. {
         tokio::time::sleep(server.config.config().storage.sweep_interval_ms.duration()).await;
-        for replica in server.shards.load().awake(round).filter(|replica| replica.leads()) {
+        for replica in
+            server.shards.load().due(round, false).into_iter().filter(|replica| replica.leads())
+        {
             let server = Arc::clone(&server);
             sweeping.start(replica.consensus.shard(), async move {
                 sweep_shard(&server, &replica).await

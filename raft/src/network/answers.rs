@@ -10,6 +10,7 @@ use openraft::errors::RPCError;
 use openraft::raft::StreamAppendResult;
 use parking_lot::Mutex;
 use proto::node::v1::AppendReply;
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use super::{append_result, failed, unreachable};
@@ -31,6 +32,7 @@ const PERIOD: Duration = Duration::from_millis(250);
 #[derive(Clone)]
 pub(super) struct Unanswered {
     appends: Arc<Mutex<VecDeque<Append>>>,
+    pushed: Arc<Notify>,
     growth: Arc<Growth>,
     /// How long a reply may take once its append has arrived.
     patience: Duration,
@@ -46,11 +48,12 @@ struct Append {
 
 impl Unanswered {
     pub fn new(growth: Arc<Growth>, patience: Duration) -> Self {
-        Self { appends: Arc::default(), growth, patience }
+        Self { appends: Arc::default(), pushed: Arc::default(), growth, patience }
     }
 
     pub fn push(&self, after: u64, bytes: usize) {
         self.appends.lock().push_back(Append { sent: Instant::now(), after, bytes });
+        self.pushed.notify_waiters();
     }
 
     /// Returns why the next reply is waited for no longer.
@@ -60,6 +63,11 @@ impl Unanswered {
             match self.reason_to_give_up(begun) {
                 Some(reason) => return reason,
                 None => sleep(PERIOD).await,
+            }
+            // The streams of shards that rest set no timers.
+            let pushed = self.pushed.notified();
+            if self.appends.lock().is_empty() {
+                pushed.await;
             }
         }
     }

@@ -58,8 +58,7 @@ pub(super) async fn run(server: Arc<Server>) {
         let map = shards.map();
         let is_news = !Arc::ptr_eq(&map, &std::mem::replace(&mut seen, Arc::clone(&map)));
         splitting.retain(|shard| changing.is_busy(*shard));
-        let due = if is_news { shards.replicas() } else { shards.awake(round).collect() };
-        for replica in due.into_iter().filter(|replica| replica.leads()) {
+        for replica in shards.due(round, is_news).into_iter().filter(|replica| replica.leads()) {
             let shard = replica.consensus.shard();
             if is_untold(&shards, &map, &replica) {
                 telling.start(shard, tell(Arc::clone(&shards), Arc::clone(&replica)));

@@ -57,6 +57,8 @@ pub struct Shards {
     map: ArcSwap<Map>,
     /// What was read last of the system shard, and at which index.
     read: Mutex<(u64, Arc<Common>)>,
+    /// The sum of the figures of the routes.
+    measured: Mutex<Stats>,
     observers: Arc<Observers>,
     interest: relay::Interest,
 }
@@ -85,7 +87,7 @@ impl Shards {
         let system_route = Arc::new(Route::new(ShardId::SYSTEM, system.router.clone()));
         system_route.replica.store(Some(Arc::clone(&system)));
         system_route.is_serving.store(true, Relaxed);
-        let (routes, map, read, interest) = Default::default();
+        let (routes, map, read, measured, interest) = Default::default();
         Self {
             system,
             system_route,
@@ -93,6 +95,7 @@ impl Shards {
             routers: Mutex::new(routers),
             map,
             read,
+            measured,
             observers,
             interest,
         }
@@ -171,24 +174,27 @@ impl Shards {
 
     /// All replicas that run here, that of the system shard first.
     pub fn replicas(&self) -> Vec<Arc<Replica>> {
+        self.due(0, true)
+    }
+
+    /// The same for what is done ten times a second: of those that rest, a part in each round, unless there `is_news` for all.
+    pub fn due(&self, round: usize, is_news: bool) -> Vec<Arc<Replica>> {
+        const ROUNDS: usize = 10;
+        let due = |(at, route): (usize, &Arc<Route>)| {
+            let has_turn = is_news || at % ROUNDS == round % ROUNDS;
+            route
+                .replica
+                .load()
+                .as_ref()
+                .filter(|it| has_turn || !it.consensus.is_resting())
+                .cloned()
+        };
         [&self.system_route]
             .into_iter()
             .chain(self.routes.load().iter())
-            .filter_map(|it| it.replica())
-            .collect()
-    }
-
-    /// The same for what is done ten times a second: of those that rest, a part in each round.
-    pub fn awake(&self, round: usize) -> impl Iterator<Item = Arc<Replica>> + use<> {
-        const ROUNDS: usize = 10;
-        let is_due = move |at: usize, it: &Replica| {
-            !it.consensus.is_resting() || at % ROUNDS == round % ROUNDS
-        };
-        self.replicas()
-            .into_iter()
             .enumerate()
-            .filter(move |(at, it)| is_due(*at, it))
-            .map(|(_, it)| it)
+            .filter_map(due)
+            .collect()
     }
 
     /// The map as it was [read](Self::refresh) last.
@@ -233,8 +239,23 @@ impl Shards {
     /// The figures of all stores here together; those of shards with data are a moment old.
     pub fn stats(&self) -> Stats {
         let mut stats = self.system.current.load().stats();
-        self.routes.load().iter().for_each(|route| stats.add(&route.stats.lock()));
+        stats.add(&self.measured.lock());
         stats
+    }
+
+    /// Takes the figures of the shards with data; of those that rest, a few each time. To be called once a second.
+    pub fn measure(&self, second: usize) {
+        const RESTING_MAX: usize = 16;
+        let (routes, mut sum) = (self.routes(), Stats::default());
+        for (at, route) in routes.iter().enumerate() {
+            route.requests[1].store(route.requests[0].swap(0, Relaxed), Relaxed);
+            let has_turn = (at + second).is_multiple_of(routes.len().div_ceil(RESTING_MAX));
+            if route.replica().is_some_and(|it| has_turn || !it.consensus.is_resting()) {
+                route.measure();
+            }
+            sum.add(&route.stats.lock());
+        }
+        *self.measured.lock() = sum;
     }
 
     /// The way to a node, and what is to be said to it about a shard.
@@ -299,8 +320,7 @@ impl Route {
         self.measure();
     }
 
-    /// Takes the figures of its store.
-    pub fn measure(&self) {
+    fn measure(&self) {
         let stats = self.replica().map(|replica| replica.current.load().stats());
         *self.stats.lock() = stats.unwrap_or_default();
     }
@@ -308,11 +328,6 @@ impl Route {
     /// [`Stats::data_bytes`] as measured last.
     pub fn data_bytes(&self) -> u64 {
         self.stats.lock().data_bytes()
-    }
-
-    /// To be called once a second.
-    pub fn end_second(&self) {
-        self.requests[1].store(self.requests[0].swap(0, Relaxed), Relaxed);
     }
 
     pub(super) fn count(&self, requests: usize) {
