@@ -56,7 +56,7 @@ use crate::telemetry::{self, Metrics, logging};
 use crate::tls::Tls;
 
 use parts::Parts;
-pub use shards::{Change, change_of_members, is_removed};
+pub use shards::rules;
 
 /// Runs a node until it is told to stop; in a copy of its data directory only if it is told that the
 /// original is gone.

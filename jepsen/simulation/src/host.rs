@@ -1,8 +1,7 @@
 //! The replicas of shards with data at a node: it starts those that are born, makes empty ones where
 //! the map names it, and deletes those that it names no more.
 //!
-//! This follows the rules of `src/node/shards/host.rs`, which needs a server and its threads. What
-//! changes there has to change here.
+//! What it decides is the server's own [`rules`]; `src/node/shards/host.rs` does the same with a server and its threads.
 
 use std::io;
 use std::sync::Arc;
@@ -10,8 +9,8 @@ use std::time::Duration;
 
 use raft::{NodeId, ShardId};
 use talus::identity::{Listed, Roster};
-use talus::node::is_removed;
-use talus::server::shards::map::{Map, Row};
+use talus::node::rules;
+use talus::server::shards::map::Map;
 use tokio::time::timeout;
 
 use crate::parts::{Parts, Replica};
@@ -26,9 +25,7 @@ pub async fn run(parts: Arc<Parts>) {
         let map = parts.map();
         for (first, row) in map.rows.iter().filter(|(first, row)| old.rows.get(first) != Some(row))
         {
-            let others = row.voting_nodes().into_iter().filter(|node| *node != row.leader);
-            let nodes = [row.leader].into_iter().chain(others).collect();
-            parts.router(ShardId::from_slot(*first)).guess(row.term, nodes);
+            parts.router(ShardId::from_slot(*first)).guess(row.term, row.nodes());
         }
         if let Err(error) = look_after_all(&parts, &map).await {
             return (parts.boot.on_fault)(&error.to_string());
@@ -42,30 +39,19 @@ async fn look_after_all(parts: &Parts, map: &Map) -> io::Result<()> {
     for (shard, listed) in parts.roster.running().into_iter().rev() {
         match parts.replica(shard) {
             None => open(parts, shard, listed.member).await?,
-            Some(it) if is_removed(map, shard, listed) => delete(parts, &it, listed).await?,
+            Some(it) if rules::is_removed(map, shard, listed) => delete(parts, &it, listed).await?,
             Some(_) => {}
         }
     }
+    let stores = || {
+        parts.replicas().iter().map(|it| (it.consensus.shard(), it.current.load_full())).collect()
+    };
     for (first, row) in &map.rows {
-        if let Some(member) = missing(parts, *first, row) {
-            parts.roster.bear(ShardId::from_slot(*first), member, row.version, |_| Ok(()))?;
+        if let Some(new) = rules::missing(parts.boot.node, *first, row, &parts.roster, stores) {
+            parts.roster.bear(ShardId::from_slot(*first), new.member, new.since, |_| Ok(()))?;
         }
     }
     Ok(())
-}
-
-/// The member that a row has at this node, if that is to begin empty now: no replica here may yet
-/// bear it.
-fn missing(parts: &Parts, first: u16, row: &Row) -> Option<NodeId> {
-    let member = row.member_at(parts.boot.node)?;
-    let may_bear = |replica: &Arc<Replica>| {
-        let store = replica.current.load();
-        store.applied().is_some() && store.slots().contains(&first)
-    };
-    let is_closed = |(shard, _): &(ShardId, Listed)| parts.replica(*shard).is_none();
-    let is_free =
-        !parts.replicas().iter().any(may_bear) && !parts.roster.running().iter().any(is_closed);
-    (is_free && parts.roster.admits(ShardId::from_slot(first), member)).then_some(member)
 }
 
 async fn open(parts: &Parts, shard: ShardId, member: NodeId) -> io::Result<()> {
@@ -78,7 +64,7 @@ async fn open(parts: &Parts, shard: ShardId, member: NodeId) -> io::Result<()> {
     let parent = parts.replica(before.map_or(ShardId::SYSTEM, |slot| parts.shard_of(slot)));
     let consensus = parts.open(shard, member).await?.consensus.clone();
     let parent_leads = parent.is_some_and(|it| it.consensus.status().is_leader());
-    if parent_leads && consensus.glance(|it| it.term == 0 && it.voters.contains(&member)) {
+    if parent_leads && consensus.glance(rules::is_newborn) {
         tokio::spawn(async move { consensus.campaign().await });
     }
     Ok(())

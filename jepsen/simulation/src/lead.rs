@@ -1,24 +1,22 @@
 //! What the leader of a shard does for it: it tells the map how it is, splits it, settles it and
 //! changes its members. And all replicas rest when they may.
 //!
-//! This follows the rules of `src/node/shards/lead.rs` and `src/node/priority.rs`, which need a server
-//! and its threads. What changes there has to change here. Stores have no thread that deletes the rows
-//! of the other side of a split, so nothing waits for that.
+//! What it decides is the server's own [`rules`]; `src/node/shards/lead.rs` and `src/node/priority.rs` do
+//! the same with a server and its threads. Stores have no thread that deletes the rows of the other side
+//! of a split, so nothing waits for that, and no size is told.
 
-use std::collections::BTreeSet;
 use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft::{NodeId, ShardId, member_id, node_of};
+use raft::{NodeId, ShardId, member_id};
 use resp::Reply;
-use storage::SLOTS;
 use talus::commands::feature_level;
 use talus::keyspace::{level, shard, split, users};
-use talus::node::{Change, change_of_members};
+use talus::node::rules::{self, Change};
 use talus::server::shards::Jobs;
-use talus::server::shards::map::Row;
+use talus::server::shards::map::{Map, Row};
 
 use crate::host::PERIOD;
 use crate::journal::note;
@@ -53,30 +51,13 @@ pub async fn run(parts: Arc<Parts>) {
 
 /// The first slot and the row of a shard with data, if this is its leader and no members change.
 fn row_of(replica: &Replica) -> Option<(u16, Row)> {
-    let (first, status) = (replica.consensus.shard().first_slot()?, replica.consensus.status());
-    let is_steady =
-        status.is_leader() && !status.is_joint() && status.applied >= status.membership_index;
-    let row = Row {
-        version: status.applied,
-        end: replica.current.load().slots().end,
-        term: status.term,
-        leader: node_of(status.node),
-        voters: status.voters,
-        learners: status.learners,
-        bytes: None,
-    };
-    is_steady.then_some((first, row))
+    let row = rules::row_of(&replica.consensus.status(), &replica.current.load(), None);
+    replica.consensus.shard().first_slot().zip(row)
 }
 
 /// Whether a leader has something to tell the map.
 pub fn is_untold(parts: &Parts, replica: &Replica) -> bool {
-    row_of(replica).is_some_and(|(first, row)| {
-        parts
-            .map()
-            .rows
-            .get(&first)
-            .is_none_or(|told| Row { version: told.version, ..row } != *told)
-    })
+    row_of(replica).is_some_and(|(first, row)| rules::is_untold(&parts.map(), first, row))
 }
 
 async fn tell(parts: &Parts, replica: &Replica) -> Outcome {
@@ -91,23 +72,10 @@ async fn tell(parts: &Parts, replica: &Replica) -> Outcome {
 }
 
 fn next_change(parts: &Parts, replica: &Replica) -> Option<Change> {
-    let status = Some(replica.consensus.status()).filter(|it| it.is_leader())?;
-    let (plan, store) = (parts.boot.common.plan.as_ref()?.lock(), replica.current.load());
-    let slots = store.slots();
-    if !store.is_split() {
-        return (!plan.splits.is_empty()).then_some(Change::Split(0));
-    }
-    if !store.is_settled() {
-        let has_child_led = slots.end == SLOTS || parts.map().rows.contains_key(&slots.end);
-        return has_child_led.then_some(Change::Settle);
-    }
-    if slots.is_empty() {
-        return None;
-    }
-    let splits = Vec::from_iter(plan.splits.range(slots.start + 1..slots.end));
-    let moving = plan.moving.filter(|it| it.shard == slots.start);
-    let split = splits.get(splits.len() / 2).map(|at| Change::Split(**at));
-    split.or_else(|| change_of_members(&status, moving, &BTreeSet::new()))
+    let own = Some(&replica.consensus).filter(|it| it.status().is_leader())?;
+    let map = Map { plan: parts.boot.common.plan.as_ref()?.lock().clone(), ..parts.map() };
+    let (common, store) = (shard::Common::default(), replica.current.load());
+    rules::next_change(&map, &common, &store, own, &parts.system.consensus)
 }
 
 async fn make(parts: Arc<Parts>, replica: Arc<Replica>) {

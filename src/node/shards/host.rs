@@ -4,8 +4,7 @@
 //! Invariants
 //! * No message of Raft makes a replica. A row of the map does, which only a leader with a quorum writes: so nobody begins
 //!   empty in a shard before a quorum has its data.
-//! * None begins empty while an older replica here has its first slot: that may yet bear it.
-//! * Only a row that is later than the one which made a replica can end it.
+//! * Which one begins empty, and which one ends, the [`rules`] say.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
@@ -17,13 +16,13 @@ use storage::{SLOTS, Shared, Store};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, spawn_blocking};
 
-use super::PERIOD;
+use super::{PERIOD, rules};
 use crate::config::Live;
 use crate::fault::fatal;
 use crate::identity::{Listed, Roster};
 use crate::keyspace::{Home, Keyspace};
 use crate::node::parts::{Packers, store_options};
-use crate::server::shards::map::{Map, Row};
+use crate::server::shards::map::Row;
 use crate::server::shards::{Jobs, Route};
 use crate::server::{Replica, Shards};
 
@@ -109,7 +108,7 @@ impl Host {
                 None => jobs.start(shard, async move {
                     host.open(shard, listed).await.unwrap_or_else(|why| fatal(&why))
                 }),
-                Some(it) if is_removed(&map, shard, listed) => {
+                Some(it) if rules::is_removed(&map, shard, listed) => {
                     jobs.start(shard, host.delete(it, listed))
                 }
                 Some(it) => it.consensus.share_log_among(running.len()),
@@ -124,19 +123,11 @@ impl Host {
 
     /// The replica that a row gives this node, if that is to begin empty now.
     fn missing(&self, first: u16, row: &Row) -> Option<Listed> {
-        let member = row.member_at(self.shards.system.identity.node)?;
-        let may_bear = |replica: &Arc<Replica>| {
-            let store = replica.current.load();
-            store.applied().is_some() && store.slots().contains(&first)
+        let stores = || {
+            let open = self.shards.replicas().into_iter();
+            open.map(|it| (it.consensus.shard(), it.current.load_full())).collect()
         };
-        // One that is yet to be opened may, too.
-        let is_closed = |(shard, _): &(ShardId, Listed)| self.shards.replica(*shard).is_none();
-        let is_free = || {
-            !self.shards.replicas().iter().any(may_bear)
-                && !self.roster.running().iter().any(is_closed)
-        };
-        let is_due = self.roster.admits(ShardId::from_slot(first), member) && is_free();
-        is_due.then_some(Listed { member, since: row.version, is_removed: false })
+        rules::missing(self.shards.system.identity.node, first, row, &self.roster, stores)
     }
 
     async fn create(self: Arc<Self>, first: u16, Listed { member, since, .. }: Listed) {
@@ -173,7 +164,7 @@ impl Host {
         tokio::spawn(serve_when_filled(Arc::clone(&self.shards), route, consensus.watch()));
         let parent_leads =
             if first == 0 { system.leads() } else { parent.replica().is_some_and(|it| it.leads()) };
-        if parent_leads && consensus.glance(|it| it.term == 0 && it.voters.contains(&member)) {
+        if parent_leads && consensus.glance(rules::is_newborn) {
             tokio::spawn(async move { consensus.campaign().await });
         }
         Ok(())
@@ -221,14 +212,6 @@ async fn remove_when_unread(store: Weak<Store>, dir: PathBuf) {
         tokio::time::sleep(PERIOD).await;
     }
     let _ = tokio::fs::remove_dir_all(dir).await;
-}
-
-/// Whether a map says that a replica has left its shard.
-pub fn is_removed(map: &Map, shard: ShardId, listed: Listed) -> bool {
-    let names =
-        |row: &Row| row.voters.contains(&listed.member) || row.learners.contains(&listed.member);
-    let row = shard.first_slot().and_then(|first| map.rows.get(&first));
-    row.is_some_and(|row| row.version > listed.since && !names(row))
 }
 
 /// Whether a replica has the data, and is not on its way in or out.

@@ -4,8 +4,8 @@
 //!
 //! | who | does what | where |
 //! |---|---|---|
-//! | each node | runs the replicas that the map gives it, and deletes the others | `host` |
-//! | the leader of a shard | tells the map how it is, splits it, changes its members | `lead` |
+//! | each node | runs the replicas that the map gives it, and deletes the others | `host`, by the `rules` |
+//! | the leader of a shard | tells the map how it is, splits it, changes its members | `lead`, by the `rules` |
 //! | the leader of the system shard | chooses the next move | `planner`, by the rules in `balance` |
 //!
 //! So whatever is cut short is finished by whoever leads next.
@@ -15,6 +15,7 @@ mod host;
 mod lead;
 pub(super) mod operator;
 mod planner;
+pub mod rules;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,8 +27,6 @@ use crate::keyspace::shard;
 use crate::server::shards::map::{PLAN, Plan};
 use crate::server::{Server, Shards};
 pub(super) use host::Host;
-pub use host::is_removed;
-pub use lead::{Change, change_of_members};
 
 /// Between two looks at what is to be done.
 const PERIOD: Duration = Duration::from_millis(100);

@@ -112,6 +112,12 @@ impl Row {
         self.voters.iter().copied().map(node_of).collect()
     }
 
+    /// The same, with its leader first.
+    pub fn nodes(&self) -> Vec<NodeId> {
+        let others = self.voting_nodes().into_iter().filter(|node| *node != self.leader);
+        [self.leader].into_iter().chain(others).collect()
+    }
+
     /// The member at a node, if there is one.
     pub fn member_at(&self, node: NodeId) -> Option<NodeId> {
         self.voters.union(&self.learners).copied().find(|member| node_of(*member) == node)

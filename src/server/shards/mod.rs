@@ -214,8 +214,7 @@ impl Shards {
         for (first, row) in
             self.map().rows.iter().filter(|(first, row)| old.rows.get(first) != Some(row))
         {
-            let others = row.voting_nodes().into_iter().filter(|node| *node != row.leader);
-            self.learn(*first).expect(row.term, [row.leader].into_iter().chain(others).collect());
+            self.learn(*first).expect(row.term, row.nodes());
         }
     }
 

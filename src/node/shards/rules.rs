@@ -1,0 +1,195 @@
+//! What the host of replicas and the leader of a shard decide. Nothing is changed here and nothing waited for, so the
+//! simulation goes by the same rules as the server.
+//!
+//! Invariants
+//! * No replica begins empty while an older one at its node has its first slot: that may yet bear it.
+//! * Only a row that is later than the one which made a replica can end it.
+//! * A shard that is not settled neither splits nor changes its members.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use raft::{Consensus, NodeId, ShardId, Status, node_of};
+use storage::{SLOTS, Store};
+
+use crate::fault::fatal;
+use crate::identity::{Listed, Roster};
+use crate::keyspace::Keyspace;
+use crate::keyspace::shard::Common;
+use crate::server::shards::map::{Map, Move, Row};
+
+/// A size is told anew when it has changed by so many bytes, and by a quarter.
+const BYTES_TOLD_MIN: u64 = 1 << 20;
+
+/// The next thing to do for a shard.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Change {
+    /// Take over the users, functions and limits of the system shard.
+    Adopt,
+    /// End the last split.
+    Settle,
+    /// Give the slots from this one on to a child.
+    Split(u16),
+    /// A learner at this node.
+    Add(NodeId),
+    /// A vote for this member.
+    Promote(NodeId),
+    /// The second member for the first.
+    Replace(NodeId, NodeId),
+    /// This member goes.
+    Remove(NodeId),
+}
+
+/// The replica that a row gives a node, if that is to begin empty now. `stores` are those of the replicas that are open there.
+pub fn missing(
+    node: NodeId,
+    first: u16,
+    row: &Row,
+    roster: &Roster,
+    stores: impl FnOnce() -> BTreeMap<ShardId, Arc<Store>>,
+) -> Option<Listed> {
+    let member = row.member_at(node).filter(|it| roster.admits(ShardId::from_slot(first), *it))?;
+    let stores = stores();
+    let may_bear = |store: &Arc<Store>| store.applied().is_some() && store.slots().contains(&first);
+    // One that is yet to be opened may, too. It is looked for last, for it may have been born just now.
+    let is_closed = |(shard, _): &(ShardId, Listed)| !stores.contains_key(shard);
+    let is_free = !stores.values().any(may_bear) && !roster.running().iter().any(is_closed);
+    is_free.then_some(Listed { member, since: row.version, is_removed: false })
+}
+
+/// Whether a map says that a replica has left its shard.
+pub fn is_removed(map: &Map, shard: ShardId, listed: Listed) -> bool {
+    let names =
+        |row: &Row| row.voters.contains(&listed.member) || row.learners.contains(&listed.member);
+    let row = shard.first_slot().and_then(|first| map.rows.get(&first));
+    row.is_some_and(|row| row.version > listed.since && !names(row))
+}
+
+/// Whether a replica votes in a shard that has had no election: it stands at once where its parent leads.
+pub fn is_newborn(status: &Status) -> bool {
+    status.term == 0 && status.voters.contains(&status.node)
+}
+
+/// The row of a shard with data, by a status of its leader; none at others, and while its members change.
+pub fn row_of(status: &Status, store: &Store, bytes: Option<u64>) -> Option<Row> {
+    let is_steady =
+        status.is_leader() && !status.is_joint() && status.applied >= status.membership_index;
+    is_steady.then(|| Row {
+        version: status.applied,
+        end: store.slots().end,
+        term: status.term,
+        leader: node_of(status.node),
+        voters: status.voters.clone(),
+        learners: status.learners.clone(),
+        bytes,
+    })
+}
+
+/// Whether the row of the shard from a slot is news to a map.
+pub fn is_untold(map: &Map, first: u16, row: Row) -> bool {
+    let Some(told) = map.rows.get(&first) else { return true };
+    let has_grown = match (told.bytes, row.bytes) {
+        (Some(old), Some(new)) => old.abs_diff(new) > BYTES_TOLD_MIN.max(old / 4),
+        (old, new) => old != new,
+    };
+    has_grown || Row { version: told.version, bytes: told.bytes, ..row } != *told
+}
+
+/// What the leader of a shard is to do next, by its `own` part in it and its node's part in the `system` shard.
+pub fn next_change(
+    map: &Map,
+    common: &Common,
+    store: &Store,
+    own: &Consensus<Keyspace>,
+    system: &Consensus<Keyspace>,
+) -> Option<Change> {
+    if !store.is_split() {
+        return (!map.plan.splits.is_empty()).then_some(Change::Split(0));
+    }
+    let slots = store.slots();
+    if !store.is_settled() {
+        let has_child_led = slots.end == SLOTS || map.rows.contains_key(&slots.end);
+        return has_child_led.then_some(Change::Settle);
+    }
+    if slots.is_empty() {
+        return None;
+    }
+    if common.is_news_to(&store.view(0, 0)).unwrap_or_else(|fault| fatal(&fault)) {
+        return Some(Change::Adopt);
+    }
+    // From the middle, so that the halves go on side by side.
+    let splits = Vec::from_iter(map.plan.splits.range(slots.start + 1..slots.end));
+    if let Some(at) = splits.get(splits.len() / 2) {
+        return Some(Change::Split(**at));
+    }
+    let moving = map.plan.moving.filter(|it| it.shard == slots.start);
+    let for_good = system.glance(|it| {
+        it.members.iter().filter(|(_, node)| node.replica).map(|(id, _)| *id).collect()
+    });
+    own.glance(|status| change_of_members(status, moving, &for_good))
+}
+
+/// Learners are those of the move, and one at each node that is a learner for good.
+fn change_of_members(
+    status: &Status,
+    moving: Option<Move>,
+    for_good: &BTreeSet<NodeId>,
+) -> Option<Change> {
+    let at = |members: &BTreeSet<NodeId>, node| {
+        members.iter().copied().find(|id| Some(node_of(*id)) == node)
+    };
+    let Move { from, to, .. } = moving.unwrap_or(Move { shard: 0, from: None, to: None });
+    let is_wanted = |node: NodeId| Some(node) == to || for_good.contains(&node);
+    if let Some(stray) = status.learners.iter().find(|id| !is_wanted(node_of(**id))) {
+        return Some(Change::Remove(*stray));
+    }
+    let is_missing = |node: &&NodeId| !status.members.keys().any(|id| node_of(*id) == **node);
+    if let Some(node) = to.iter().chain(for_good).find(is_missing) {
+        return Some(Change::Add(*node));
+    }
+    match (at(&status.voters, from), at(&status.learners, to)) {
+        // A sole voter has nobody to hand the lead to before the new one votes.
+        (Some(old), Some(new)) if status.voters.len() > 1 => Some(Change::Replace(old, new)),
+        (_, Some(new)) => Some(Change::Promote(new)),
+        (old, None) => old.map(Change::Remove),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft::{Node, member_id};
+
+    use super::*;
+
+    fn status(voters: &[NodeId], learners: &[NodeId]) -> Status {
+        let members = voters.iter().chain(learners).map(|id| (*id, Node::default())).collect();
+        let [voters, learners] = [voters, learners].map(|ids| ids.iter().copied().collect());
+        Status { voters, learners, members, ..Status::default() }
+    }
+
+    #[test]
+    fn a_move_goes_on_from_wherever_it_was_left() {
+        let (new, moving) = (member_id(4, 7), Some(Move { shard: 0, from: Some(1), to: Some(4) }));
+        let next = |voters, learners| {
+            change_of_members(&status(voters, learners), moving, &BTreeSet::new())
+        };
+        assert_eq!(next(&[1, 2, 3], &[]), Some(Change::Add(4)));
+        let with_new = [new];
+        assert_eq!(next(&[1, 2, 3], &with_new), Some(Change::Replace(1, new)));
+        assert_eq!(next(&[1], &with_new), Some(Change::Promote(new)));
+        let (both, done) = ([1, 2, 3, new], [2, 3, new]);
+        assert_eq!(next(&both, &[]), Some(Change::Remove(1)));
+        assert_eq!(next(&done, &[]), None);
+    }
+
+    #[test]
+    fn only_learners_for_good_outlast_a_move() {
+        let for_good = BTreeSet::from([5]);
+        assert_eq!(
+            change_of_members(&status(&[1], &[4, 5]), None, &for_good),
+            Some(Change::Remove(4))
+        );
+        assert_eq!(change_of_members(&status(&[1], &[]), None, &for_good), Some(Change::Add(5)));
+        assert_eq!(change_of_members(&status(&[1], &[5]), None, &for_good), None);
+    }
+}
