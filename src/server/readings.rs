@@ -3,6 +3,7 @@
 //!
 //! Invariants
 //! * Values of labels are few, and never the name of a key.
+//! * `raft_…` are of the system shard. `shard_…` have a series for each shard with data, named by its first slot.
 
 use std::sync::Arc;
 
@@ -12,6 +13,7 @@ use raft::{Room, Status};
 use storage::{DbStats, EngineStats, Level, Stats};
 
 use super::admin::process;
+use super::shards::Route;
 use super::{Allocator, Replica, Server};
 use crate::backup::Known;
 use crate::clock::wall_clock_ms;
@@ -31,6 +33,27 @@ struct Node<'a> {
     engine: EngineStats,
     disk: Option<Disk>,
     backups: Known,
+    shards: Vec<Shard>,
+}
+
+/// A shard with data that has a replica here.
+struct Shard {
+    route: Arc<Route>,
+    replica: Arc<Replica>,
+    status: Status,
+}
+
+impl Shard {
+    fn of(route: &Arc<Route>) -> Option<Self> {
+        let replica = route.replica()?;
+        Some(Self { route: Arc::clone(route), status: replica.consensus.status(), replica })
+    }
+}
+
+impl Node<'_> {
+    fn by_shard(&self, number: fn(&Shard) -> u64) -> Vec<Series> {
+        self.shards.iter().map(|it| Series::new([&it.route.first()], number(it) as f64)).collect()
+    }
 }
 
 struct Row {
@@ -134,6 +157,31 @@ const ROWS: &[Row] = rows! { node:
     Gauge raft_member_lag_entries["member"] = lags(&node.status);
     /// Time since a member has answered; on the leader
     Gauge raft_member_silence_seconds["member"] = silences(node);
+
+    /// Slots of each shard that has a replica here; the label is the first of them
+    Gauge shard_slots["shard"] = node.by_shard(|it| it.replica.current.load().slots().len() as u64);
+    /// About how large its data is
+    Gauge shard_data_bytes["shard"] = node.by_shard(|it| it.route.data_bytes());
+    /// Requests of this node's clients for a shard, also for one without a replica here
+    Counter shard_requests["shard"] = requests(&node.server.shards.load().routes());
+    /// Current term of a shard
+    Gauge shard_term["shard"] = node.by_shard(|it| it.status.term);
+    /// 1 on its leader
+    Gauge shard_leads["shard"] = node.by_shard(|it| it.status.is_leader().into());
+    /// 1 while the replica hears a leader, or is one that hears a quorum
+    Gauge shard_led["shard"] = node.by_shard(|it| it.replica.is_led().into());
+    /// 1 with a vote in the shard
+    Gauge shard_votes["shard"] = node.by_shard(|it| it.status.voters.contains(&it.status.node).into());
+    /// Replicas of the shard with a vote
+    Gauge shard_voters["shard"] = node.by_shard(|it| it.status.voters.len() as u64);
+    /// Last index of the shard's log
+    Gauge shard_last_log_index["shard"] = node.by_shard(|it| it.status.last_log);
+    /// Last index of it that is known to be committed
+    Gauge shard_committed_index["shard"] = node.by_shard(|it| it.status.committed);
+    /// Last index of it that is applied
+    Gauge shard_applied_index["shard"] = node.by_shard(|it| it.status.applied);
+    /// Last index that is removed from it
+    Gauge shard_purged_index["shard"] = node.by_shard(|it| it.status.purged);
 
     /// Entries appended to the log
     Counter log_entries_appended = node.log.entries;
@@ -251,6 +299,7 @@ impl Server {
             engine: store.engine_stats(),
             disk: Disk::of(config.node.data_dir.as_ref()),
             backups: self.backups.known.lock().clone(),
+            shards: self.shards.load().routes().iter().filter_map(Shard::of).collect(),
             config,
             replica,
         };
@@ -336,6 +385,11 @@ fn silences(Node { server, replica, status, .. }: &Node<'_>) -> Vec<Series> {
     let others = status.replication.keys().filter(|id| **id != status.node);
     let silence = |id| replica.consensus.silence_of(id).unwrap_or(server.started.elapsed());
     others.map(|id| Series::new([id], silence(*id).as_secs_f64())).collect()
+}
+
+fn requests(routes: &[Arc<Route>]) -> Vec<Series> {
+    let asked = routes.iter().filter(|route| route.requests() > 0);
+    asked.map(|route| Series::new([&route.first()], route.requests() as f64)).collect()
 }
 
 fn keys(db: &DbStats) -> impl Iterator<Item = Series> {

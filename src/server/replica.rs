@@ -101,6 +101,11 @@ impl Replica {
         self.consensus.glance(raft::Status::is_leader)
     }
 
+    /// Whether it hears a leader, or is one that hears a quorum. One that rests does so by the probes of its node.
+    pub fn is_led(&self) -> bool {
+        self.consensus.is_resting() || self.consensus.contact().is_ok()
+    }
+
     /// Obeys the CLIENT PAUSE of a node, which outlasts its replicas.
     pub fn paused_by(self, pause: Arc<Pause>) -> Self {
         Self { pause, ..self }

@@ -1,7 +1,6 @@
 //! What operators ask about shards. They change the plan, at any node, and are answered before it is carried out.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use raft::{NodeId, node_of};
@@ -14,7 +13,7 @@ use crate::clock::now;
 use crate::commands::{SHARDS_LEVEL, follow};
 use crate::server::shards::map::{Map, Move, Plan, Row};
 use crate::server::shards::survey::Seen;
-use crate::server::{Replica, Server, Shards};
+use crate::server::{Server, Shards};
 
 /// A cluster has no more.
 pub const SHARDS_MAX: usize = 1024;
@@ -83,13 +82,7 @@ fn shard_view(map: &Map, first: u16, row: &Row, seen: Option<&Seen>) -> ShardVie
 
 /// What this node says if replicas here have long had no leader.
 pub fn warning(shards: &Shards) -> Option<String> {
-    let is_unled = |replica: Arc<Replica>| {
-        let consensus = &replica.consensus;
-        !consensus.is_resting()
-            && consensus.contact().is_err()
-            && consensus.leader_silence().is_some_and(|it| it > UNLED_MAX)
-    };
-    let first = shards.routes().iter().find(|it| it.serving().is_some_and(is_unled))?.first();
+    let first = shards.routes().iter().find(|route| route.unled() >= UNLED_MAX)?.first();
     let node = shards.system.identity.node;
     Some(format!(
         "node {node} hears no leader of the shard from slot {first}; talus cluster shards"

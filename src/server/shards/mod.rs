@@ -72,8 +72,10 @@ pub struct Route {
     is_serving: AtomicBool,
     /// Nodes that may have a replica, the likeliest leader first.
     nodes: Mutex<Vec<NodeId>>,
-    /// Requests of this node's clients: since the last full second, and in that.
-    requests: [AtomicU64; 2],
+    /// Requests of this node's clients: all, those of the last full second, and all until its end.
+    requests: [AtomicU64; 3],
+    /// For so many seconds its replica here has not been [led](Replica::is_led).
+    unled_s: AtomicU64,
     /// Those of its store, a moment ago.
     stats: Mutex<Stats>,
     relay: relay::Relay,
@@ -269,8 +271,8 @@ fn read_system(system: &Replica) -> storage::Result<(Map, Common)> {
 
 impl Route {
     fn new(shard: ShardId, router: Router) -> Self {
-        let (replica, is_serving, nodes, requests, stats, relay) = Default::default();
-        Self { shard, router, replica, is_serving, nodes, requests, stats, relay }
+        let (replica, is_serving, nodes, requests, unled_s, stats, relay) = Default::default();
+        Self { shard, router, replica, is_serving, nodes, requests, unled_s, stats, relay }
     }
 
     /// Its first slot.
@@ -311,7 +313,20 @@ impl Route {
 
     /// To be called once a second.
     pub fn end_second(&self) {
-        self.requests[1].store(self.requests[0].swap(0, Relaxed), Relaxed);
+        let all = self.requests();
+        self.requests[1].store(all - self.requests[2].swap(all, Relaxed), Relaxed);
+        let is_unled = self.serving().is_some_and(|replica| !replica.is_led());
+        self.unled_s.store(if is_unled { self.unled().as_secs() + 1 } else { 0 }, Relaxed);
+    }
+
+    /// How many requests this node's clients have had for it.
+    pub fn requests(&self) -> u64 {
+        self.requests[0].load(Relaxed)
+    }
+
+    /// For how long the replica that serves here has had no leader.
+    pub fn unled(&self) -> Duration {
+        Duration::from_secs(self.unled_s.load(Relaxed))
     }
 
     pub(super) fn count(&self, requests: usize) {
