@@ -184,6 +184,10 @@ impl ClusterView {
             Health::Healthy => {
                 format!("healthy: {members} of {members} nodes, can lose {}", quorum.spare)
             }
+            Health::Degraded if away + behind == 0 => {
+                let (short, spare) = (self.shards_short_of_voters, quorum.spare);
+                format!("degraded: {short} of the shards short of voters, can lose {spare}")
+            }
             Health::Degraded => {
                 let spare = quorum.spare;
                 format!(

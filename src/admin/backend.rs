@@ -277,7 +277,7 @@ pub struct Done {
 pub enum Health {
     /// Every member is there and follows.
     Healthy,
-    /// It serves, but a member is away, behind or drained.
+    /// It serves, but a member is away, behind or drained, or a shard is short of voters.
     Degraded,
     /// It cannot serve: too few voters are there, or they have no leader yet.
     NoQuorum,
@@ -430,6 +430,9 @@ pub struct ClusterView {
     pub level_held_up_by: Vec<u64>,
     /// The quorum.
     pub quorum: Quorum,
+    /// Shards that have fewer voters than they are to have, although there are nodes for them.
+    #[serde(default)]
+    pub shards_short_of_voters: usize,
     /// Whether it works.
     pub health: Health,
     /// 99 of 100 recent writes at the answering node took at most so many microseconds.
@@ -466,6 +469,8 @@ pub struct ClusterFacts {
     /// The sets of voters: of each shard one, or two while its membership changes.
     pub voter_sets: Vec<Vec<u64>>,
     /// See `ClusterView`.
+    pub shards_short_of_voters: usize,
+    /// See `ClusterView`.
     pub warnings: Vec<String>,
     /// See `ClusterView`.
     pub members: Vec<MemberView>,
@@ -489,7 +494,7 @@ impl ClusterFacts {
 impl From<ClusterFacts> for ClusterView {
     fn from(facts: ClusterFacts) -> ClusterView {
         let quorum = facts.quorum(|member| member.state.takes_part());
-        let health = health(&quorum, facts.leader, &facts.members);
+        let health = health(&quorum, &facts);
         let known = facts.members.iter().map(|member| (member.id, member.level));
         let level_held_up_by = held_up_by(facts.level, known);
         let ClusterFacts { cluster, name, node, leader, term, committed, level, .. } = facts;
@@ -505,6 +510,7 @@ impl From<ClusterFacts> for ClusterView {
             level,
             level_held_up_by,
             quorum,
+            shards_short_of_voters: facts.shards_short_of_voters,
             health,
             commit_p99_us,
             warnings,
@@ -524,11 +530,11 @@ pub fn held_up_by(level: u32, known: impl Iterator<Item = (u64, Option<u32>)> + 
     }
 }
 
-fn health(quorum: &Quorum, leader: Option<u64>, members: &[MemberView]) -> Health {
+fn health(quorum: &Quorum, facts: &ClusterFacts) -> Health {
     let healthy = |member: &MemberView| member.state == State::Healthy;
-    if leader.is_none() || !quorum.holds() {
+    if facts.leader.is_none() || !quorum.holds() {
         Health::NoQuorum
-    } else if members.iter().all(healthy) {
+    } else if facts.members.iter().all(healthy) && facts.shards_short_of_voters == 0 {
         Health::Healthy
     } else {
         Health::Degraded

@@ -62,6 +62,7 @@ pub(crate) fn facts(states: &[State]) -> ClusterFacts {
         level: 1,
         commit_p99_us: Some(2100),
         voter_sets: vec![members.iter().map(|member| member.id).collect()],
+        shards_short_of_voters: 0,
         warnings: Vec::new(),
         members,
     }

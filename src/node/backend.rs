@@ -328,6 +328,9 @@ pub(super) fn stay(replica: &Replica) -> Result<(), Refusal> {
     Err(Refusal::new(Code::Removed, text).help(help))
 }
 
+const TOO_FEW_COPIES: &str = "some shards have fewer voters than shards.voters, so the loss of one disk may \
+                              lose their data; wait until talus cluster shards says steady";
+
 /// Asks every member how it is.
 pub(super) async fn facts(server: &Arc<Server>) -> ClusterFacts {
     let replica = server.replica.load_full();
@@ -344,7 +347,9 @@ pub(super) async fn facts(server: &Arc<Server>) -> ClusterFacts {
     let cluster = replica.identity.cluster().to_string();
     let recovered_from = given_up.find(|lost| **lost != cluster).cloned();
     let mut warnings = warnings(answered, &status);
+    let shards_short_of_voters = operator::short_of_voters(server);
     warnings.extend(open_members(&members));
+    warnings.extend((shards_short_of_voters > 0).then(|| TOO_FEW_COPIES.into()));
     ClusterFacts {
         cluster,
         recovered_from,
@@ -356,6 +361,7 @@ pub(super) async fn facts(server: &Arc<Server>) -> ClusterFacts {
         level: replica.level(),
         commit_p99_us: commit_p99_us(server),
         voter_sets: all_voter_sets(server, &status),
+        shards_short_of_voters,
         warnings,
         members,
     }

@@ -84,6 +84,11 @@ impl Layout {
         Self { away, stuck, ..self.clone() }.next_move(true).is_none()
     }
 
+    /// How many shards have too few voters.
+    pub fn short_of_voters(&self) -> usize {
+        self.shards.values().filter(|(_, voters)| voters.len() < self.voters).count()
+    }
+
     /// All moves from here on.
     pub fn moves(mut self) -> Vec<Move> {
         let next = move || {
@@ -221,6 +226,7 @@ mod tests {
         let few = layout(&map(1, &[1]), &[1, 2], &[]);
         assert_eq!(few.next_move(false), Some(Move { shard: 0, from: None, to: Some(2) }));
         let many = layout(&map(2, &[1, 2, 3, 4]), &[1, 2, 3, 4], &[]);
+        assert_eq!((few.short_of_voters(), many.short_of_voters()), (1, 0));
         assert_eq!(many.next_move(false), None);
         assert!(many.moves().iter().map(|it| it.to).eq([None, None]));
     }

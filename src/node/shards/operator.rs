@@ -89,6 +89,13 @@ pub fn warning(shards: &Shards) -> Option<String> {
     ))
 }
 
+/// How many shards have fewer voters than they are to have, and can.
+pub fn short_of_voters(server: &Server) -> usize {
+    let shards = server.shards.load();
+    shards.refresh();
+    planner::layout(&shards, &server.config.config(), &shards.map().plan.leaving).short_of_voters()
+}
+
 /// A cluster that has not split.
 fn only_shard(server: &Server) -> ShardView {
     let replica = server.replica.load();
