@@ -129,7 +129,7 @@ pub(super) async fn preflight(server: &Arc<Server>, action: &Action) -> Result<P
         Action::Transfer { to } => consensus.check_transfer(to).await.map(|to| member = Some(to)),
         Action::Drain { id, .. } => drain::check(&facts, id),
         Action::Undrain { .. } => Ok(()),
-        Action::Rebuild { id } => Ok(verify::check_diverged(&facts, id)?),
+        Action::Rebuild { id } => Ok(verify::check_rebuild(server, &facts, id).await?),
         Action::Remove { id, .. } if !status.voters.contains(&id) => Ok(()),
         Action::Promote { .. }
         | Action::Demote { .. }

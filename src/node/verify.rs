@@ -213,10 +213,14 @@ async fn fetch(
     ReplicaDigest { id, digest: digest.clone().ok(), error: digest.err() }
 }
 
-/// Only data that is known to be wrong is dropped.
-pub(super) fn check_diverged(facts: &ClusterFacts, id: NodeId) -> Result<(), Refusal> {
+/// Only data that is known to be wrong is dropped, and only where no shard needs the node.
+pub(super) async fn check_rebuild(
+    server: &Server,
+    facts: &ClusterFacts,
+    id: NodeId,
+) -> Result<(), Refusal> {
     match facts.member(id).ok_or(MembershipError::UnknownMember(id))?.state {
-        State::Diverged => Ok(()),
+        State::Diverged => super::shards::operator::check_dispensable(server, id).await,
         State::Unreachable => Err(MembershipError::Silent(id).into()),
         _ => Err(Refusal::new(Code::Conflict, format!("node {id} has not been found to differ"))
             .help("`talus cluster verify` looks for that")),
@@ -226,8 +230,7 @@ pub(super) fn check_diverged(facts: &ClusterFacts, id: NodeId) -> Result<(), Ref
 /// At the leader: removes a member that has diverged, and has it join again. It gets a new id, because with
 /// its files it forgets what it has promised under the old one.
 pub(super) async fn rebuild(server: &Arc<Server>, id: NodeId) -> Result<(), Refusal> {
-    check_diverged(&facts(server).await, id)?;
-    super::shards::operator::check_dispensable(server, id).await?;
+    check_rebuild(server, &facts(server).await, id).await?;
     // It is not left half done when whoever asked is gone.
     let rebuilt = tokio::spawn(remove_and_rejoin(Arc::clone(server), id)).await;
     rebuilt.map_err(|error| Refusal::new(Code::Fault, error.to_string()))?
