@@ -17,8 +17,8 @@ const N_NODES: &str = "O(N) where N is the number of nodes";
 const NO_RESET: &str = "ERR a member cannot forget its cluster; see `talus cluster remove`";
 const NO_MEET: &str = "ERR a node joins by itself: start it with `talus serve --join HOST:PORT` and an empty --data-dir";
 const NO_FORGET: &str = "ERR a member is removed by `talus cluster remove`";
-const NO_SLOTS: &str = "ERR the leader has all slots: `talus serve --join HOST:PORT` adds a node to a cluster, \
-                        `talus cluster transfer` moves the slots";
+const NO_SLOTS: &str = "ERR slots are not assigned by hand: `talus serve --join HOST:PORT` adds a node to a \
+                        cluster, `talus cluster split` and `talus cluster balance` spread the slots";
 /// As many as Redis Cluster has.
 const SLOTS: u16 = 16_384;
 
