@@ -8,7 +8,7 @@ use resp::Reply;
 use talus::commands::FEATURE_LEVEL;
 
 use crate::load::{Load, assert_found};
-use crate::processes::{Cluster, Node};
+use crate::processes::{Cluster, Node, url_at};
 
 const NEXT_LEVEL: u32 = FEATURE_LEVEL + 1;
 
@@ -138,8 +138,16 @@ fn an_older_version_neither_joins_nor_goes_on() {
     cluster.nodes[1].restart();
     cluster.await_health();
     // Of two voters none has had a quorum meanwhile, so an election may come yet. No digest is had across one.
-    std::thread::sleep(std::time::Duration::from_secs(3));
-    cluster.assert_equal_digests();
+    cluster.wait_for("equal digests", |it| has_equal_digests(&it.nodes[0]));
+}
+
+fn has_equal_digests(node: &Node) -> bool {
+    let Ok(mut answer) = ureq::get(url_at(node.port, "/v1/digest")).call() else { return false };
+    let view: serde_json::Value = answer.body_mut().read_json().unwrap();
+    let is_complete =
+        view["replicas"].as_array().unwrap().iter().all(|it| it["digest"].is_string());
+    assert!(!is_complete || view["equal"] == true, "replicas differ: {view}");
+    is_complete
 }
 
 #[test]
