@@ -85,6 +85,8 @@ mod scripts;
 mod settings;
 #[path = "cluster/shards.rs"]
 mod shards;
+#[path = "cluster/shards_faults.rs"]
+mod shards_faults;
 #[path = "cluster/sources.rs"]
 mod sources;
 #[path = "cluster/stats.rs"]

@@ -18,7 +18,7 @@ use crate::processes::{Cluster, Node, flat};
 use crate::requests::{Times, keys, requests};
 
 /// A key in each quarter of the slots, in their order.
-const QUARTERS: [&str; 4] = ["b", "c", "d", "a"];
+pub const QUARTERS: [&str; 4] = ["b", "c", "d", "a"];
 
 fn shards(node: &Node) -> Vec<Value> {
     node.get("/v1/shards")["shards"].as_array().unwrap().clone()
@@ -37,13 +37,14 @@ fn replicas_in(node: &Node) -> usize {
 }
 
 /// Until all vote in the system shard. [`Cluster::voters`] counts those of the weakest shard.
-fn await_votes(cluster: &Cluster) {
+pub fn await_votes(cluster: &Cluster) {
     let votes = |member: &&Value| member["role"] == "voter" || member["role"] == "leader";
     let voters = |status: Value| status["members"].as_array().unwrap().iter().filter(votes).count();
     cluster.wait_for("votes", |it| voters(it.nodes[0].get("/v1/cluster")) == it.nodes.len());
 }
 
-fn await_steady(cluster: &Cluster, count: usize) {
+/// Until there are so many shards, and nothing is left to do.
+pub fn await_steady(cluster: &Cluster, count: usize) {
     let is_steady = |view: Value| {
         view["is_steady"] == true && view["shards"].as_array().unwrap().len() == count
     };
@@ -51,7 +52,7 @@ fn await_steady(cluster: &Cluster, count: usize) {
 }
 
 /// Four shards, all at the first node: the second has to ask it for everything.
-fn with_a_bystander() -> Cluster {
+pub fn with_a_bystander() -> Cluster {
     let mut cluster = Cluster::start_with(1, &["--shards", "4", "--set", "shards.voters=1"]);
     await_steady(&cluster, 4);
     cluster.join(&["--set", "shards.voters=1"]);
@@ -66,7 +67,7 @@ fn say(client: &mut Client, line: &str) -> String {
 
 /// Lines of a request, an arrow, and how its reply begins.
 #[track_caller]
-fn play(client: &mut Client, script: &str) {
+pub fn play(client: &mut Client, script: &str) {
     for line in script.lines().map(str::trim).filter(|line| !line.is_empty()) {
         let (request, expected) = line.split_once(" → ").unwrap();
         let reply = say(client, request);

@@ -10,10 +10,11 @@ use talus::keyspace::Home;
 use crate::load::{Load, assert_found};
 use crate::processes::{Cluster, Node, url_at};
 
-const KEY: &str = "balance";
+/// The key whose value is spoiled.
+pub const KEY: &str = "balance";
 
 /// A cluster in which one node has another value of the key than the log gave it.
-fn with_one_spoiled(voters: usize, spoiled: usize) -> Cluster {
+pub fn with_one_spoiled(voters: usize, spoiled: usize) -> Cluster {
     let mut cluster = Cluster::start(voters);
     let node = &mut cluster.nodes[spoiled];
     assert_eq!(node.ask(&["SET", KEY, "100"]), Reply::OK);

@@ -1,0 +1,238 @@
+//! What shards promise to operators, also while nodes are killed, paused or spoiled.
+
+use std::time::{Duration, Instant};
+
+use resp::Reply;
+
+use crate::load::{Load, assert_found};
+use crate::processes::{Cluster, Node, flat};
+use crate::shards::{QUARTERS, await_steady, await_votes, play, with_a_bystander};
+use crate::verify::{KEY, with_one_spoiled};
+
+/// A snapshot of a shard that is [filled](fill) takes [`SNAPSHOT_MIN`] at least.
+const SLOW: [&str; 2] = ["--set", "raft.snapshot_bytes_per_s=1mb"];
+const SNAPSHOT_MIN: Duration = Duration::from_secs(2);
+const VALUES: usize = 48;
+const VALUE_BYTES: usize = 64 << 10;
+
+/// Writes three megabytes that cannot be compressed to the shard from slot 0.
+fn fill(node: &Node) {
+    let mut client = node.client().unwrap();
+    for number in 0..VALUES {
+        let (key, mut value) = (format!("{{b}}{number}"), vec![0; VALUE_BYTES]);
+        rand::fill(&mut value[..]);
+        assert_eq!(client.request(&[b"SET", key.as_bytes(), &value]).unwrap(), Reply::OK);
+    }
+}
+
+fn assert_filled(node: &Node) {
+    let lengths = Vec::from_iter((0..VALUES).map(|it| vec!["STRLEN".into(), format!("{{b}}{it}")]));
+    let expected = vec![Reply::Integer(VALUE_BYTES as i64); VALUES];
+    assert_eq!(node.client().unwrap().pipeline(&lengths).unwrap(), expected);
+}
+
+/// A metric of the shard that begins at a slot.
+fn of_shard(node: &Node, name: &str, first: u16) -> Option<f64> {
+    node.metric(&format!("talus_shard_{name}{{shard=\"{first}\"}}"))
+}
+
+/// The place of the node that leads the shard from slot 0.
+fn await_shard_leader(cluster: &Cluster) -> usize {
+    let leader = || cluster.nodes.iter().position(|it| of_shard(it, "leads", 0) == Some(1.0));
+    let found = std::cell::Cell::new(None);
+    cluster.wait_for("a leader of the shard", |_| {
+        found.set(leader());
+        found.get().is_some()
+    });
+    found.get().unwrap()
+}
+
+/// Has the node that gets it ask for a move of the shard from slot 0; nodes are named by their places.
+fn begin_move(cluster: &Cluster, from: usize, to: usize) {
+    let [from_id, to_id] = [from, to].map(|at| cluster.id(at).to_string());
+    let args = ["move", "0", "--from", &from_id, "--to", &to_id, "--no-wait"];
+    cluster.wait_for("a move to begin", |it| it.nodes[to].cli(&args).0 == 0);
+}
+
+/// Two shards on three nodes, and a fourth node without any.
+fn with_a_spare(args: &[&str]) -> Cluster {
+    let mut cluster = Cluster::start_with(3, args);
+    cluster.nodes[0].expect(&["split", "--shards", "2"], 0, &[]);
+    cluster.join(args);
+    await_votes(&cluster);
+    cluster
+}
+
+fn warnings(node: &Node) -> String {
+    node.get("/v1/cluster")["warnings"].to_string()
+}
+
+#[test]
+fn a_node_has_metrics_of_its_replicas_and_of_what_its_clients_ask() {
+    let cluster = with_a_bystander();
+    let [holder, bystander] = &cluster.nodes[..] else { unreachable!() };
+    let before = of_shard(holder, "applied_index", 4096).unwrap();
+    play(&mut bystander.client().unwrap(), "SET c 1 → OK \n GET c → 1");
+    for (name, value) in [("slots", 4096.0), ("leads", 1.0), ("led", 1.0), ("voters", 1.0)] {
+        assert_eq!(of_shard(holder, name, 4096), Some(value), "{name}");
+        assert_eq!(of_shard(bystander, name, 4096), None, "{name}");
+    }
+    assert!(of_shard(holder, "applied_index", 4096).unwrap() > before);
+    assert_eq!(of_shard(bystander, "requests_total", 4096), Some(2.0));
+}
+
+#[test]
+fn a_new_cluster_is_degraded_until_its_shards_have_their_voters_and_moves_keep_to_their_rate() {
+    let mut cluster = Cluster::start_with(1, &[&["--shards", "2"], &SLOW[..]].concat());
+    await_steady(&cluster, 2);
+    fill(&cluster.nodes[0]);
+    let begun = Instant::now();
+    cluster.join(&SLOW);
+    await_votes(&cluster);
+    let founder = &cluster.nodes[0];
+    founder.expect(&["health"], 1, &["degraded", "of the shards short of voters"]);
+    assert!(warnings(founder).contains("fewer voters"));
+    cluster.wait_for("a vote", |it| of_shard(&it.nodes[1], "votes", 0) == Some(1.0));
+    assert!(begun.elapsed() > SNAPSHOT_MIN, "the move took {:?}", begun.elapsed());
+    cluster.await_health();
+    assert!([0, 8192].iter().all(|first| of_shard(founder, "voters", *first) == Some(2.0)));
+    assert!(!warnings(founder).contains("fewer voters"));
+}
+
+#[test]
+fn a_limit_holds_in_all_shards_when_it_is_acknowledged_and_in_those_that_come_later() {
+    let cluster = with_a_bystander();
+    let mut client = cluster.nodes[1].client().unwrap();
+    let mut encodes = |limit: &str, encoding: &str| {
+        play(&mut client, limit);
+        for key in QUARTERS {
+            let script =
+                format!("HSET {key} 1 x 2 x 3 x → 3 \n OBJECT ENCODING {key} → {encoding}");
+            play(&mut client, &format!("{script} \n DEL {key} → 1"));
+        }
+    };
+    encodes("CONFIG SET hash-max-listpack-entries 3 → OK", "listpack");
+    encodes("CONFIG SET hash-max-listpack-entries 2 → OK", "hashtable");
+    cluster.nodes[0].expect(&["split", "--shards", "8"], 0, &[]);
+    encodes("", "hashtable");
+}
+
+#[test]
+fn wait_counts_the_replicas_of_the_shard_that_has_fewest() {
+    let mut cluster = with_a_spare(&[]);
+    let mut client = cluster.nodes[3].client().unwrap();
+    play(&mut client, "MSET a 1 b 1 → OK \n WAIT 2 0 → 2 \n WAIT 3 100 → 2");
+    // From here on the third node has only the shard of `a`.
+    begin_move(&cluster, 2, 3);
+    await_steady(&cluster, 2);
+    cluster.nodes[2].kill();
+    play(&mut client, "MSET a 2 b 2 → OK \n WAIT 1 0 → 1 \n WAIT 2 300 → 1");
+    cluster.nodes[2].restart();
+    play(&mut client, "WAIT 2 0 → 2");
+}
+
+#[test]
+fn a_shard_without_a_leader_is_warned_of_also_by_who_has_led_it() {
+    const WARNING: &str = "hears no leader of the shard from slot 0";
+    let mut cluster = Cluster::start_with(2, &["--shards", "2"]);
+    await_steady(&cluster, 2);
+    let leader = await_shard_leader(&cluster);
+    cluster.nodes[1 - leader].kill();
+    let node = &cluster.nodes[leader];
+    cluster.wait_for("it to notice", |_| of_shard(node, "led", 0) == Some(0.0));
+    assert!(!warnings(node).contains(WARNING), "an election may take a while");
+    cluster.wait_for("the warning", |_| warnings(node).contains(WARNING));
+    cluster.nodes[1 - leader].restart();
+    cluster.wait_for("its end", |it| !warnings(&it.nodes[leader]).contains(WARNING));
+}
+
+#[test]
+fn a_node_that_differs_is_rebuilt_only_while_no_shard_needs_it() {
+    let mut cluster = with_one_spoiled(3, 2);
+    cluster.nodes[0].expect(&["split", "--shards", "2"], 0, &[]);
+    (0..2).for_each(|_| cluster.join(&[]));
+    await_votes(&cluster);
+    let id = cluster.id(2).to_string();
+    // Leaders may still be spreading, and no digest is had across that.
+    cluster.wait_for("it to be found", |it| {
+        it.nodes[0].cli(&["verify"]);
+        it.nodes[2].metric("talus_diverged") == Some(1.0)
+    });
+    cluster.nodes[1].kill();
+    let is_refused = |it: &Cluster| {
+        let (code, text) = it.nodes[0].cli(&["rebuild", &id, "--dry-run"]);
+        code == 3 && text.contains(&format!("has no majority without node {id}"))
+    };
+    cluster.wait_for("a refusal", is_refused);
+    cluster.nodes[0].expect(&["rebuild", &id], 3, &["has no majority"]);
+
+    cluster.nodes[1].restart();
+    cluster.wait_for("a rebuild", |it| it.nodes[0].cli(&["rebuild", &id]).0 == 0);
+    await_votes(&cluster);
+    await_steady(&cluster, 2);
+    cluster.await_health();
+    assert!(cluster.nodes.iter().all(|node| node.say(&format!("GET {KEY}")) == "100"));
+}
+
+#[test]
+fn a_move_ends_although_its_receiver_or_its_sender_is_killed() {
+    let mut cluster = with_a_spare(&SLOW);
+    fill(&cluster.nodes[0]);
+    let load = Load::paced(&cluster.addresses()[..2], "m", Duration::from_millis(50));
+    let received = |node: &Node| node.metric("talus_replication_input_bytes_total").unwrap();
+    let mut to = 3;
+    for kills_receiver in [true, false] {
+        // The leader both sends the snapshot and gives its replica up.
+        let (from, before) = (await_shard_leader(&cluster), received(&cluster.nodes[to]));
+        begin_move(&cluster, from, to);
+        cluster.wait_for("a part of the data", |it| received(&it.nodes[to]) > before + 500_000.0);
+        assert_eq!(of_shard(&cluster.nodes[to], "votes", 0), Some(0.0), "the move is over");
+        let victim = &mut cluster.nodes[if kills_receiver { to } else { from }];
+        victim.kill();
+        victim.restart();
+        cluster.wait_for("the move", |it| {
+            let votes = [from, to].map(|at| of_shard(&it.nodes[at], "votes", 0));
+            votes == [None, Some(1.0)]
+        });
+        await_steady(&cluster, 2);
+        assert_filled(&cluster.nodes[to]);
+        to = from;
+    }
+    assert_found(&cluster.nodes[3].address(), &load.stop());
+}
+
+#[test]
+fn a_node_that_was_paused_through_splits_and_a_move_gives_no_stale_answer() {
+    let mut cluster = with_a_spare(&[]);
+    let paused = await_shard_leader(&cluster);
+    let mut clients = ["linearizable", "lease"].map(|level| {
+        let mut client = cluster.nodes[paused].client().unwrap();
+        play(&mut client, &format!("CLIENT CONSISTENCY {level} → OK"));
+        play(&mut client, "MSET a old b old c old d old → OK \n MGET a b c d → old old old old");
+        client
+    });
+    cluster.nodes[paused].freeze();
+    let other = &cluster.nodes[3];
+    cluster.wait_for("the splits", |_| other.cli(&["split", "--shards", "4"]).0 == 0);
+    begin_move(&cluster, paused, 3);
+    cluster.wait_for("the move", |_| other.get("/v1/shards")["is_steady"] == true);
+    assert_eq!(of_shard(other, "votes", 0), Some(1.0));
+    assert_eq!(other.say("MSET a new b new c new d new"), "OK");
+
+    // These are the first that it sees when it wakes.
+    for client in &mut clients {
+        QUARTERS.iter().for_each(|key| client.send(&["GET", key]).unwrap());
+        client.flush().unwrap();
+    }
+    cluster.nodes[paused].thaw();
+    for client in &mut clients {
+        for answer in QUARTERS.map(|_| flat(&client.receive().unwrap())) {
+            assert!(answer == "new" || answer.starts_with("CLUSTERDOWN"), "{answer}");
+        }
+    }
+    let node = &cluster.nodes[paused];
+    cluster.wait_for("its replicas to be as the map says", |_| {
+        [0, 4096, 12288].map(|first| of_shard(node, "led", first)) == [None, Some(1.0), Some(1.0)]
+    });
+    assert_eq!(node.say("MGET a b c d"), "new new new new");
+}
