@@ -16,6 +16,7 @@
 //! | [`model`] | Lowe's just-in-time linearization, 2017 | every command answers as one server would |
 //! | [`digests`] | etcd's hash check | replicas at one index are equal |
 //! | [`availability`] | Jepsen's RedisRaft issues #14, #21 | what is healed serves |
+//! | [`leaders`] | none known | each shard elects, and serves while its majority is whole |
 //! | [`crashes`] | Jepsen's `log-file-pattern` | no process falls over |
 //! | [`coverage`] | Jepsen's `stats`, extended | the run did what it was asked to do |
 
@@ -39,6 +40,7 @@ pub mod crashes;
 pub mod digests;
 pub(crate) mod faults;
 pub mod group;
+pub mod leaders;
 mod leadership;
 pub mod lock;
 pub mod model;

@@ -45,7 +45,7 @@ pub(crate) mod tool;
 pub mod trace;
 pub mod wal;
 
-pub use sampler::{Role, Sample};
+pub use sampler::{Role, Sample, Track};
 
 use crate::check::crashes;
 use crate::client::IMPOSSIBLE;
@@ -271,7 +271,7 @@ impl Cluster {
 
     /// Who leads, or leads the system shard, as the nodes say; it may have changed by now.
     pub fn leader(&self) -> Option<u32> {
-        self.sampler.as_ref()?.leader()
+        self.leader_in(None)
     }
 
     /// Who led, as each node said ten times a second, with times since `began`.

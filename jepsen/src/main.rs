@@ -158,7 +158,7 @@ struct Suite {
     /// Which runs
     #[arg(value_enum)]
     which: Which,
-    /// Runs side by side [default: 3 of the smoke suite, 1 of the full one]
+    /// Runs side by side [default: 3 of the smoke suite, 1 of the others]
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=16))]
     jobs: Option<u8>,
     #[command(flatten)]
@@ -178,6 +178,8 @@ enum Which {
     Smoke,
     /// Some two hours, with runs of etcd, which keeps its promise, and Sentinel, which does not
     Full,
+    /// Those runs of the full suite that have shards
+    Shards,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -475,10 +477,11 @@ fn play_suite(args: &Suite, stop: &AtomicBool) -> Result<Verdict, String> {
     let is_smoke = matches!(args.which, Which::Smoke);
     let base = args.common.config(if is_smoke { RATE_LIGHT } else { RATE })?;
     let (jobs, tested) = match args.which {
-        Which::Smoke => (suite::SMOKE, test_self()),
+        Which::Smoke => (suite::SMOKE.to_vec(), test_self()),
+        Which::Shards => (suite::SHARDS.to_vec(), Verdict::Valid),
         // A target that is asked for is what shall be tested, and no control.
-        Which::Full if !base.is_talus() => (suite::FULL, Verdict::Valid),
-        Which::Full => (suite::FULL, suite::control(&base, stop)),
+        Which::Full if !base.is_talus() => (suite::full(), Verdict::Valid),
+        Which::Full => (suite::full(), suite::control(&base, stop)),
     };
     let configs = jobs.iter().enumerate().map(|(number, job)| suite::configure(&base, job, number));
     let at_once = args.jobs.map_or(if is_smoke { suite::SMOKE_AT_ONCE } else { 1 }, usize::from);

@@ -87,12 +87,9 @@ fn means(fault: &str) -> Option<Means> {
     }
 }
 
-/// Why a fault cannot be had in a cluster that `has_shards`, or in one that has none.
+/// Why a fault cannot be had unless a cluster `has_shards`.
 pub fn unfit(fault: &str, has_shards: bool) -> Option<&'static str> {
-    match has_shards {
-        true => (fault == "crawl").then_some("nodes do not tell how long the log of a shard is"),
-        false => Reshard::named(fault).map(|_| "it needs --shards, or the fault split"),
-    }
+    Reshard::named(fault).filter(|_| !has_shards).map(|_| "it needs --shards, or the fault split")
 }
 
 /// What a cluster must have for these faults.

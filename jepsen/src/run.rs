@@ -26,9 +26,9 @@ mod tls;
 #[cfg(test)]
 mod tests;
 
-use crate::check::{Finding, Verdict, availability, coverage, crashes};
+use crate::check::{Finding, Verdict, availability, coverage, crashes, leaders};
 use crate::cluster::server::Identity;
-use crate::cluster::{Cluster, Problem, Sample};
+use crate::cluster::{Cluster, Problem, Sample, Track};
 use crate::history::{History, Recorder};
 use crate::nemesis::Plan;
 use crate::report::tally::Figures;
@@ -36,7 +36,7 @@ use crate::report::{self, Summary};
 use crate::tell;
 pub use config::{Config, setting};
 use stage::Stage;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, BufWriter};
 use std::path::PathBuf;
@@ -125,7 +125,6 @@ pub fn run(asked: &Config, stop: &AtomicBool) -> Result<Outcome, Failure> {
         phases: clock.laps,
         findings,
         skipped,
-        unjudged: config.unjudged(),
         ..Summary::new(command::of(asked))
     };
     conclude(&config, &ran, &mut summary)
@@ -155,6 +154,8 @@ struct Remains {
     history: History,
     logs: Vec<(u32, String)>,
     roles: Vec<Sample>,
+    /// By their first slots.
+    shards: BTreeMap<u16, Track>,
     /// What is to be said of the phases.
     findings: Vec<Finding>,
 }
@@ -180,10 +181,10 @@ fn play(
     }
     let stage = Stage { config, cluster: &cluster, workload: &*workload, recorder: &recorder };
     let findings = stage.play(plan, stop, clock);
-    let (logs, roles) = (cluster.logs(), cluster.roles(began));
+    let (logs, roles, shards) = (cluster.logs(), cluster.roles(began), cluster.tracks(began));
     cluster.stop();
     clock.lap("stop");
-    Ok(Remains { history: recorder.finish(), logs, roles, findings })
+    Ok(Remains { history: recorder.finish(), logs, roles, shards, findings })
 }
 
 /// Everything that is said of a finished run; the checkers of the workload are in its row.
@@ -191,6 +192,10 @@ fn judge(config: &Config, ran: &Remains) -> Vec<Finding> {
     let mut findings = ran.findings.clone();
     findings.extend(config.workload.check(&ran.history, PATIENCE));
     findings.push(availability::check(&ran.history, config.nodes, config.liveness));
+    if config.shards > 1 || !ran.shards.is_empty() {
+        let voters = config.options().voters();
+        findings.push(leaders::check(&ran.history, &ran.shards, voters, config.liveness));
+    }
     if config.is_talus() {
         findings.push(crashes::check(&ran.logs));
     }

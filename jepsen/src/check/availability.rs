@@ -75,7 +75,7 @@ struct Run<'a> {
     last: u64,
 }
 
-fn nanoseconds(duration: Duration) -> u64 {
+pub(super) fn nanoseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
@@ -146,12 +146,8 @@ impl<'a> Run<'a> {
     }
 
     fn serves(&self, end: u64, case: &mut Case) {
-        let mut begun: Vec<&Fault<'_>> = self.faults.iter().collect();
-        begun.retain(|fault| fault.installed.time < end);
-        begun.sort_by_key(|fault| fault.installed.time);
-        let next = begun.iter().skip(1).map(|fault| fault.installed.time).chain([end]);
         let mut answers = 0;
-        for (fault, until) in begun.iter().zip(next) {
+        for (fault, until) in turns(&self.faults, end) {
             let answered = self.answered_of(fault.installed.time, until);
             answers += answered.len();
             gaps(&answered, fault.installed.time, until)
@@ -209,8 +205,16 @@ impl<'a> Run<'a> {
     }
 }
 
+/// The faults that began before the `end`, in order, each with when the next one began, or with the end.
+pub(super) fn turns<'a, 'h>(faults: &'a [Fault<'h>], end: u64) -> Vec<(&'a Fault<'h>, u64)> {
+    let mut begun = Vec::from_iter(faults.iter().filter(|fault| fault.installed.time < end));
+    begun.sort_by_key(|fault| fault.installed.time);
+    let next = begun.iter().skip(1).map(|fault| fault.installed.time).chain([end]);
+    begun.iter().copied().zip(next).collect()
+}
+
 /// From the beginning to the first of these times, from each to the next, and to the end.
-fn gaps(times: &[u64], from: u64, to: u64) -> impl Iterator<Item = (u64, u64)> {
+pub(super) fn gaps(times: &[u64], from: u64, to: u64) -> impl Iterator<Item = (u64, u64)> {
     let begin = [from].into_iter().chain(times.iter().copied());
     begin.zip(times.iter().copied().chain([to]))
 }

@@ -26,17 +26,27 @@ const CHANGE_MEMBERS: &[&str] = &["member", "replace", "wipe", "torn-tail"];
 
 /// Looks at who led in a cluster of so many nodes.
 pub(super) fn check(history: &History, samples: &[Sample], nodes: u32, case: &mut Case) {
-    let roles = Roles::of(samples);
+    elected(history, samples, nodes, "", case);
+    answered(&history.operations(), &Roles::of(samples), nodes, case);
+}
+
+/// Looks at the elections of one shard with so many voters; a doubt begins with its `place`.
+pub(super) fn elected(
+    history: &History,
+    samples: &[Sample],
+    voters: u32,
+    place: &str,
+    case: &mut Case,
+) {
     let mut terms: Vec<u64> =
         samples.iter().filter(|it| it.leader.is_some()).map(|it| it.term).collect();
     terms.sort_unstable();
     terms.dedup();
     if terms.is_empty() {
-        case.doubt("nobody was elected");
+        case.doubt(format!("{place}nobody was elected"));
     }
     case.count("elections", terms.len());
-    moved(history, &roles, nodes, case);
-    answered(&history.operations(), &roles, nodes, case);
+    moved(history, &Roles::of(samples), voters, place, case);
 }
 
 /// What every node said, in order.
@@ -70,7 +80,7 @@ impl<'a> Roles<'a> {
     }
 }
 
-fn moved(history: &History, roles: &Roles<'_>, nodes: u32, case: &mut Case) {
+fn moved(history: &History, roles: &Roles<'_>, nodes: u32, place: &str, case: &mut Case) {
     let final_phase = history.events.iter().find(|event| event.f.starts_with("final-"));
     let until = final_phase.map_or(u64::MAX, |event| event.time);
     let deposed = deposed(&faults::of(history), roles, nodes);
@@ -79,7 +89,7 @@ fn moved(history: &History, roles: &Roles<'_>, nodes: u32, case: &mut Case) {
     {
         let (node, term) = (old.node, old.term);
         case.doubt(format!(
-            "node {node} led term {term} at {index}, and nobody was elected after it"
+            "{place}node {node} led term {term} at {index}, and nobody was elected after it"
         ));
     }
     case.count("leaders_deposed", deposed.len());

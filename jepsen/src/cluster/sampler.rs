@@ -1,4 +1,5 @@
-//! Who leads, as each node says, ten times a second. Where there are shards, that is of the system shard.
+//! Who leads, as each node says, ten times a second: the system shard, which is all of a cluster that has not
+//! split, and each shard with data.
 //!
 //! Each node has a thread of its own, so that one that does not answer hides no other.
 
@@ -12,7 +13,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use serde::Serialize;
 
-use super::target::Standing;
+use super::target::{Replica, Replicas, Standing};
 use super::{Problem, Shared, http};
 use crate::cluster::network::Network;
 
@@ -20,7 +21,7 @@ const PERIOD: Duration = Duration::from_millis(100);
 const PATIENCE: Duration = Duration::from_millis(500);
 /// What was heard longer ago says nothing of now.
 const FRESH: Duration = Duration::from_millis(1000);
-/// A day of five nodes; later samples are not kept.
+/// A day of five nodes with one shard, and all shards share it; later samples are not kept.
 const SAMPLES_MAX: usize = 5_000_000;
 
 /// The part a node says it plays.
@@ -54,8 +55,27 @@ pub struct Sample {
     pub leader: Option<u32>,
 }
 
+/// What was seen of a shard with data. A node that has given its replica up counts as down.
+#[derive(Debug, Clone, Default)]
+pub struct Track {
+    /// What its replicas said, in order.
+    pub samples: Vec<Sample>,
+    /// When a leader heard a quorum, and had applied more than at the last look, or all that there was.
+    pub served: Vec<u64>,
+}
+
+/// All shards, by their first slots; `None` is the system shard.
+#[derive(Debug, Default)]
+struct All(BTreeMap<Option<u16>, Seen>);
+
+/// One shard.
 #[derive(Debug, Default)]
 struct Seen {
+    /// No more is kept of it.
+    is_full: bool,
+    served: Vec<Instant>,
+    /// By node, at the last look.
+    applied: BTreeMap<u32, u64>,
     samples: Vec<(Instant, Sample)>,
     last: BTreeMap<u32, (Instant, Standing)>,
     leaders: BTreeMap<u64, u32>,
@@ -66,7 +86,7 @@ struct Seen {
 /// The threads that ask.
 #[derive(Debug)]
 pub struct Sampler {
-    seen: Arc<Mutex<Seen>>,
+    seen: Arc<Mutex<All>>,
     stop: Arc<AtomicBool>,
     threads: Vec<JoinHandle<()>>,
 }
@@ -96,24 +116,43 @@ impl Sampler {
         Ok(sampler)
     }
 
-    /// Who leads: of those who say so, the one of the newest term.
-    pub fn leader(&self) -> Option<u32> {
-        self.seen.lock().leading().max().map(|(.., node)| node)
+    /// Who leads the shard from a slot, or the system shard: of those who say so, the one of the newest term.
+    pub fn leader(&self, shard: Option<u16>) -> Option<u32> {
+        self.seen.lock().0.get(&shard)?.leading().max().map(|(.., node)| node)
     }
 
-    /// Fails unless one node says that it leads.
+    /// Who has said last that it has a vote in that shard.
+    pub fn voters(&self, shard: Option<u16>) -> Vec<u32> {
+        let all = self.seen.lock();
+        let said = all.0.get(&shard).into_iter().flat_map(|seen| &seen.last);
+        said.filter(|(_, (_, it))| it.votes).map(|(node, _)| *node).collect()
+    }
+
+    /// The first slot of the shard that has a slot; none before the first split.
+    pub fn shard_of(&self, slot: u16) -> Option<u16> {
+        *self.seen.lock().0.range(..=Some(slot)).next_back()?.0
+    }
+
+    /// Fails unless one node says that it leads the system shard.
     pub fn expect_leader(&self) -> Result<(), Problem> {
-        match self.seen.lock().leading().count() {
+        match self.seen.lock().0.get(&None).map_or(0, |seen| seen.leading().count()) {
             1 => Ok(()),
             count => Err(Problem::new("the cluster", format!("{count} nodes lead"))),
         }
     }
 
-    /// Everything that was said, with times since `began`.
+    /// Everything that was said of the system shard, with times since `began`.
     pub fn samples(&self, began: Instant) -> Vec<Sample> {
-        let since = |at: Instant| at.saturating_duration_since(began).as_nanos() as u64;
-        let timed = |(at, it): &(Instant, Sample)| Sample { time: since(*at), ..*it };
-        self.seen.lock().samples.iter().map(timed).collect()
+        self.seen.lock().0.get(&None).map_or_else(Vec::new, |seen| seen.samples(began))
+    }
+
+    /// The same of the others, by their first slots.
+    pub fn tracks(&self, began: Instant) -> BTreeMap<u16, Track> {
+        let track = |(shard, seen): (&Option<u16>, &Seen)| {
+            let served = seen.served.iter().map(|at| since(began, *at)).collect();
+            Some(((*shard)?, Track { samples: seen.samples(began), served }))
+        };
+        self.seen.lock().0.iter().filter_map(track).collect()
     }
 }
 
@@ -124,17 +163,51 @@ impl Drop for Sampler {
     }
 }
 
-fn watch(shared: &Shared, node: u32, address: Ipv4Addr, seen: &Mutex<Seen>, stop: &AtomicBool) {
+fn watch(shared: &Shared, node: u32, address: Ipv4Addr, seen: &Mutex<All>, stop: &AtomicBool) {
     let agent = http::agent(PATIENCE);
     while !stop.load(Ordering::Relaxed) {
         let begun = Instant::now();
-        let standing = shared.options.target.standing(&agent, address);
-        seen.lock().note(node, standing);
+        let (standing, replicas) = shared.options.target.standing(&agent, address).unzip();
+        seen.lock().note(node, standing, &replicas.unwrap_or_default());
         std::thread::sleep(PERIOD.saturating_sub(begun.elapsed()));
     }
 }
 
+impl All {
+    fn note(&mut self, node: u32, standing: Option<Standing>, replicas: &Replicas) {
+        for shard in replicas.keys().copied().map(Some).chain([None]) {
+            self.0.entry(shard).or_default();
+        }
+        let samples_max = SAMPLES_MAX / self.0.len();
+        for (shard, seen) in &mut self.0 {
+            seen.is_full = seen.samples.len() >= samples_max;
+            match shard {
+                Some(first) => seen.note_replica(node, replicas.get(first)),
+                None => seen.note(node, standing),
+            }
+        }
+    }
+}
+
+fn since(began: Instant, at: Instant) -> u64 {
+    at.saturating_duration_since(began).as_nanos() as u64
+}
+
 impl Seen {
+    fn samples(&self, began: Instant) -> Vec<Sample> {
+        self.samples.iter().map(|(at, it)| Sample { time: since(began, *at), ..*it }).collect()
+    }
+
+    fn note_replica(&mut self, node: u32, replica: Option<&Replica>) {
+        self.note(node, replica.map(|it| it.standing));
+        let Some(&Replica { standing, last_log, applied }) = replica else { return };
+        let before = self.applied.insert(node, applied).unwrap_or(applied);
+        let keeps_up = applied > before || applied >= last_log;
+        if standing.leads && standing.has_leader && keeps_up && !self.is_full {
+            self.served.push(Instant::now());
+        }
+    }
+
     /// Who has said lately that it leads, with its term and when.
     fn leading(&self) -> impl Iterator<Item = (u64, Instant, u32)> {
         let leading = self.last.iter().filter(|(_, (at, it))| it.leads && at.elapsed() < FRESH);
@@ -158,7 +231,7 @@ impl Seen {
         }
         let knows = standing.is_some_and(|it| it.leads || it.has_leader);
         let leader = self.leaders.get(&term).copied().filter(|_| knows);
-        if self.samples.len() < SAMPLES_MAX {
+        if !self.is_full {
             self.samples.push((now, Sample { time: 0, node, role, term, leader }));
         }
     }
@@ -204,5 +277,18 @@ mod tests {
             (Role::Down, None),
         ];
         assert_eq!(told, expected);
+    }
+
+    #[test]
+    fn a_shard_is_served_while_its_leader_has_a_quorum_and_keeps_up() {
+        let mut all = All::default();
+        let mut serves = |leads, has_leader, applied| {
+            let standing = Standing { leads, has_leader, votes: true, term: 1 };
+            all.note(1, None, &[(7, Replica { standing, last_log: 9, applied })].into());
+            all.0.get_mut(&Some(7)).is_some_and(|seen| seen.served.pop().is_some())
+        };
+        assert!(!serves(true, true, 5) && !serves(true, true, 5), "it is stuck");
+        assert!(serves(true, true, 6) && serves(true, true, 9) && serves(true, true, 9));
+        assert!(!serves(true, false, 9) && !serves(false, true, 9));
     }
 }

@@ -2,13 +2,14 @@
 //!
 //! A cluster *has shards* if it is to be split, be it only later, or is given any setting of theirs.
 
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::http::Request;
-use super::{Cluster, Options, Problem};
+use super::{Cluster, Options, Problem, Track};
 use crate::check::crashes;
 use crate::wait::retry_for;
 
@@ -106,6 +107,34 @@ impl Cluster {
     /// The node that leads a shard.
     pub fn leader_of(&self, shard: &Shard) -> Option<u32> {
         self.members().ok()?.iter().find(|member| Some(member.id) == shard.leader)?.node
+    }
+
+    /// The first slot of the shard that has a slot, as the nodes say; none before the first split.
+    pub fn shard_of(&self, slot: u16) -> Option<u16> {
+        self.sampler.as_ref()?.shard_of(slot)
+    }
+
+    /// Who says that it leads the shard from a slot, or the system shard.
+    pub fn leader_in(&self, shard: Option<u16>) -> Option<u32> {
+        self.sampler.as_ref()?.leader(shard)
+    }
+
+    /// Who says that it votes there.
+    pub fn voters_in(&self, shard: Option<u16>) -> Vec<u32> {
+        self.sampler.as_ref().map_or_else(Vec::new, |sampler| sampler.voters(shard))
+    }
+
+    /// What a node tells of its replica of that shard, such as `purged_index`.
+    pub fn metric_in(&self, shard: Option<u16>, node: u32, name: &str) -> Result<f64, Problem> {
+        match shard {
+            Some(first) => self.metric(node, &format!("talus_shard_{name}{{shard=\"{first}\"}}")),
+            None => self.metric(node, &format!("talus_raft_{name}")),
+        }
+    }
+
+    /// What was seen of each shard with data, with times since `began`.
+    pub fn tracks(&self, began: Instant) -> BTreeMap<u16, Track> {
+        self.sampler.as_ref().map_or_else(BTreeMap::new, |sampler| sampler.tracks(began))
     }
 
     /// Asks for a shard that begins at a slot.

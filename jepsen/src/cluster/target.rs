@@ -4,6 +4,7 @@
 //! Beside Talus there are two whose behaviour is known, to check the harness: Redis with Sentinel
 //! loses writes in a partition, etcd does not.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -48,6 +49,20 @@ pub struct Standing {
     pub term: u64,
 }
 
+/// What a node says of its replica of a shard with data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Replica {
+    /// Its part in the shard. It has a leader while it hears one, or leads and hears a quorum.
+    pub standing: Standing,
+    /// The last index of its log.
+    pub last_log: u64,
+    /// The last one that it has applied.
+    pub applied: u64,
+}
+
+/// Those of one node, by the first slots of their shards.
+pub type Replicas = BTreeMap<u16, Replica>;
+
 impl Target {
     /// Where clients are served.
     pub fn client_port(&self) -> u16 {
@@ -88,11 +103,13 @@ impl Target {
         }
     }
 
-    /// Asks the node at `address` how it stands; `None` if it does not answer.
-    pub fn standing(&self, agent: &Agent, address: Ipv4Addr) -> Option<Standing> {
+    /// Asks the node at `address` how it stands, and its replicas of shards; `None` if it does not answer.
+    pub fn standing(&self, agent: &Agent, address: Ipv4Addr) -> Option<(Standing, Replicas)> {
         let at = |port| SocketAddr::from((address, port));
         let names = match self {
-            Self::Sentinel => return redis_standing(at(self.client_port())),
+            Self::Sentinel => {
+                return Some((redis_standing(at(self.client_port()))?, Replicas::new()));
+            }
             Self::Talus(_) => [
                 "talus_raft_leads",
                 "talus_raft_leader_known",
@@ -104,12 +121,13 @@ impl Target {
         };
         let (_, text) = http::ask(agent, at(self.http_port()), "/metrics", &Request::Get).ok()?;
         let [leads, has_leader, term, votes] = names.map(|name| http::metric(&text, name));
-        Some(Standing {
+        let standing = Standing {
             leads: leads? > 0.0,
             has_leader: has_leader? > 0.0,
             term: term.unwrap_or_default() as u64,
             votes: votes.is_none_or(|votes| votes > 0.0),
-        })
+        };
+        Some((standing, replicas(&text)))
     }
 
     /// Whether clients can be sent to the node, which is one of `nodes`.
@@ -122,6 +140,27 @@ impl Target {
         let at = SocketAddr::from((address, self.http_port()));
         http::ask(agent, at, path, &Request::Get).is_ok_and(|(status, _)| status == 200)
     }
+}
+
+/// Those that the metrics of a node tell of.
+fn replicas(metrics: &str) -> Replicas {
+    let series: BTreeMap<(&str, u16), u64> = metrics.lines().filter_map(of_shard).collect();
+    let replica = |first: u16| {
+        let names = ["leads", "led", "votes", "term", "last_log_index", "applied_index"];
+        let [leads, led, votes, term, last_log, applied] =
+            names.map(|name| series.get(&(name, first)).copied());
+        let standing =
+            Standing { leads: leads? > 0, has_leader: led? > 0, votes: votes? > 0, term: term? };
+        Some((first, Replica { standing, last_log: last_log?, applied: applied? }))
+    };
+    series.keys().filter(|(name, _)| *name == "term").filter_map(|it| replica(it.1)).collect()
+}
+
+/// The name, the shard and the value in a line such as `talus_shard_term{shard="4096"} 2.0`.
+fn of_shard(line: &str) -> Option<((&str, u16), u64)> {
+    let (name, rest) = line.strip_prefix("talus_shard_")?.split_once("{shard=\"")?;
+    let (first, value) = rest.split_once("\"} ")?;
+    Some(((name, first.parse().ok()?), value.parse::<f64>().ok()? as u64))
 }
 
 fn talus(program: &Path, site: &Site, settings: &[(String, String)]) -> Command {

@@ -21,21 +21,26 @@ const PATIENCE: Duration = Duration::from_secs(2);
 /// Writes two megabytes through the node, one value at a time: where nothing is committed, little
 /// is left waiting in the log before what clients write.
 pub fn write(cluster: &Cluster, node: u32) -> Outcome {
-    send(cluster, node, 1)
+    send(cluster, node, 1, "")
 }
 
 /// The same in fewer round trips, for whoever must be done soon on a slow machine, too.
 pub fn pour(cluster: &Cluster, node: u32) -> Outcome {
-    send(cluster, node, KEYS / 2)
+    pour_at(cluster, node, "")
 }
 
-fn send(cluster: &Cluster, node: u32, at_once: usize) -> Outcome {
+/// The same to keys that end with a hash tag, and so to one shard.
+pub fn pour_at(cluster: &Cluster, node: u32, tag: &str) -> Outcome {
+    send(cluster, node, KEYS / 2, tag)
+}
+
+fn send(cluster: &Cluster, node: u32, at_once: usize, tag: &str) -> Outcome {
     let at = cluster.redis(node);
-    let written = cluster.network().among_clients(|| write_all(at, at_once))?;
+    let written = cluster.network().among_clients(|| write_all(at, at_once, tag))?;
     written.map_err(|error| Problem::new("ballast", error))
 }
 
-fn write_all(at: SocketAddr, at_once: usize) -> io::Result<()> {
+fn write_all(at: SocketAddr, at_once: usize, tag: &str) -> io::Result<()> {
     let mut stream = TcpStream::connect_timeout(&at, PATIENCE)?;
     stream.set_read_timeout(Some(PATIENCE))?;
     stream.set_write_timeout(Some(PATIENCE))?;
@@ -45,7 +50,7 @@ fn write_all(at: SocketAddr, at_once: usize) -> io::Result<()> {
             // Random, so that nothing makes it smaller on its way.
             rand::fill(&mut value[..]);
             let mut request = Vec::new();
-            encode(&[b"SET", format!("large:{key}").as_bytes(), &value], &mut request);
+            encode(&[b"SET", format!("large:{key}{tag}").as_bytes(), &value], &mut request);
             stream.write_all(&request)?;
         }
         for _ in 0..at_once {

@@ -104,7 +104,7 @@ fn outrun(cluster: &Cluster, node: u32, needed: &mut Option<f64>) -> Outcome {
     Err(Problem::new("log", format!("is there from {purged} on, and the node has {needed}")))
 }
 
-/// Nodes do not tell where the log of a shard begins, so more is written than all of them keep.
+/// The node may have any of the shards, so more is written than all of them keep.
 fn outrun_shards(cluster: &Cluster, away: u32) -> Outcome {
     const ROUNDS: usize = 4;
     let others: Vec<u32> = (1..=cluster.nodes()).filter(|node| *node != away).collect();

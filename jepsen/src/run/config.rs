@@ -220,16 +220,6 @@ impl Config {
         self.lanes() + 2 * u64::from(self.nodes)
     }
 
-    /// What its verdict does not cover, and why.
-    pub fn unjudged(&self) -> Vec<String> {
-        let all = [
-            "terms and elections of shards with data: nodes tell only those of the system shard",
-            "service of each shard during faults: an answer of any counts",
-        ];
-        let count = if self.options().has_shards() { 1 + usize::from(self.liveness) } else { 0 };
-        all.into_iter().take(count).map(str::to_owned).collect()
-    }
-
     /// What must have happened for the run to prove anything.
     pub fn expected(&self, roles: &[Sample]) -> coverage::Expected {
         coverage::Expected {
@@ -296,7 +286,6 @@ mod tests {
         let skipped = |config: Config| config.possible().unwrap().1.concat();
         assert!(skipped(asked(1, &["kill", "balance"])).starts_with("balance: it needs --shards"));
         assert_eq!(skipped(asked(1, &["split", "balance"])), "");
-        assert!(skipped(asked(8, &["kill", "crawl"])).starts_with("crawl: "));
         let watch = Config { workload: Row::named("watch").unwrap(), ..asked(8, &[]) };
         assert!(watch.possible().unwrap_err().contains("no change feed"));
         let options = [asked(1, &[]), asked(1, &["split"]), asked(8, &["split"])];

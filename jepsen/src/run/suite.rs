@@ -81,9 +81,14 @@ pub const SMOKE: &[Job] = &[
     job("append", &["split"], 4, 12).sharded(),
 ];
 
-/// Some two hours with the controls: every workload, every nemesis, alone and together, and
-/// clusters of one; and some of which a majority stays whole.
-pub const FULL: &[Job] = &[
+/// Some two hours with the controls.
+pub fn full() -> Vec<Job> {
+    [UNSPLIT, SHARDS].concat()
+}
+
+/// Every workload, every nemesis, alone and together, and clusters of one; and some of which a
+/// majority stays whole.
+const UNSPLIT: &[Job] = &[
     job("append", &[], 5, 20),
     job("append", &["partition", "kill"], 5, 60),
     job("append", &["member", "kill"], 5, 60),
@@ -177,6 +182,10 @@ pub const FULL: &[Job] = &[
     job("set", &["replace", "kill"], 5, 60),
     job("append", &["partition", "kill", "member"], 5, 60).with(Tls::Certificate),
     job("set", &["snapshot", "move", "loss"], 3, 60).with(Tls::Secret),
+];
+
+/// The part of the full suite that has shards: each workload that can be, while they change.
+pub const SHARDS: &[Job] = &[
     job("append", &[], 5, 20).sharded(),
     job("append", &["split", "shard-move", "partition", "kill"], 5, 90).sharded(),
     job("append", &["balance", "handover", "pause"], 5, 60).sharded(),
@@ -190,6 +199,7 @@ pub const FULL: &[Job] = &[
     job("lease", &["handover", "split", "partition"], 5, 60).sharded(),
     job("session", &["shard-move", "delay"], 5, 45).sharded(),
     job("bounded", &["shard-move", "partition"], 5, 45).sharded(),
+    job("retries", &["shard-move", "handover", "client-reset"], 5, 45).sharded(),
     job("bank", &["split", "shard-move", "kill"], 5, 60).sharded(),
     job("queue", &["balance", "outage"], 5, 45).sharded(),
     job("blocking", &["split", "shard-move", "kill"], 5, 60).sharded(),
@@ -201,6 +211,8 @@ pub const FULL: &[Job] = &[
     job("random", &["split", "shard-move", "partition", "kill"], 5, 90).sharded(),
     job("set", &["disk-low"], 5, 45).sharded(),
     live("append", &["shard-move", "partition", "kill"], 5, 60).sharded(),
+    live("append", &["split", "balance", "pause"], 5, 60).sharded(),
+    live("append", &["crawl"], 5, 30).sharded(),
     live("register", &["term", "handover"], 5, 45).sharded().with(Tls::Certificate),
     // These begin as one shard.
     job("append", &["split", "balance", "partition", "kill"], 5, 90),
@@ -432,6 +444,7 @@ pub(super) mod tests {
     #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
     use super::*;
     use crate::cluster::Mode;
+    use crate::nemesis::Reshard;
     use crate::report::tally::Figures;
     use crate::run::Problem;
     use std::path::PathBuf;
@@ -499,7 +512,7 @@ pub(super) mod tests {
     #[test]
     fn suites_have_jobs_of_which_a_majority_stays_whole_and_say_so() {
         let base = line(Err(Failure::Impossible(String::new()))).config;
-        for suite in [SMOKE, FULL] {
+        for suite in [SMOKE, UNSPLIT, SHARDS] {
             let live = suite.iter().filter(|job| job.live);
             let configs: Vec<Config> = live.map(|job| configure(&base, job, 0)).collect();
             assert!(!configs.is_empty());
@@ -515,6 +528,15 @@ pub(super) mod tests {
         let safe = configure(&base, &job("set", &["kill"], 3, 20), 0);
         assert!(!safe.liveness);
         assert_eq!(named(&safe), "kill");
+    }
+
+    #[test]
+    fn each_workload_that_can_meets_shards_that_change() {
+        let changes = |job: &&Job| job.nemeses.iter().any(|it| Reshard::named(it).is_some());
+        let jobs = SHARDS.iter().filter(|job| (job.nodes, job.shards) == (5, 8)).filter(changes);
+        let met = BTreeSet::from_iter(jobs.map(|job| job.workload));
+        let all = crate::workload::ROWS.iter().filter(|row| row.needs_one_shard().is_none());
+        assert_eq!(met, all.map(|row| row.name).collect());
     }
 
     #[test]

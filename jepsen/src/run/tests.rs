@@ -215,7 +215,8 @@ fn a_node_that_does_not_serve_is_told_after_a_while() {
 fn suites_and_mutants_ask_for_what_exists() {
     let mutants = super::mutants::MUTANTS.iter().map(|mutant| &mutant.job);
     let controls = super::suite::CONTROLS.iter().map(|(_, job, _)| job);
-    let suites = super::suite::SMOKE.iter().chain(super::suite::FULL);
+    let full = super::suite::full();
+    let suites = super::suite::SMOKE.iter().chain(&full);
     for job in suites.chain(mutants).chain(controls) {
         assert!(Row::named(job.workload).is_some(), "{}", job.workload);
         for nemesis in job.nemeses {
