@@ -74,8 +74,10 @@ pub struct Route {
     is_serving: AtomicBool,
     /// Nodes that may have a replica, the likeliest leader first.
     nodes: Mutex<Vec<NodeId>>,
-    /// Requests of this node's clients: since the last full second, and in that.
-    requests: [AtomicU64; 2],
+    /// Requests of this node's clients: all, those of the last full second, and all until its end.
+    requests: [AtomicU64; 3],
+    /// For so many seconds its replica here has not been [led](Replica::is_led).
+    unled_s: AtomicU64,
     /// Those of its store, a moment ago.
     stats: Mutex<Stats>,
     relay: relay::Relay,
@@ -220,8 +222,7 @@ impl Shards {
         for (first, row) in
             self.map().rows.iter().filter(|(first, row)| old.rows.get(first) != Some(row))
         {
-            let others = row.voting_nodes().into_iter().filter(|node| *node != row.leader);
-            self.learn(*first).expect(row.term, [row.leader].into_iter().chain(others).collect());
+            self.learn(*first).expect(row.term, row.nodes());
         }
     }
 
@@ -248,7 +249,7 @@ impl Shards {
         const RESTING_MAX: usize = 16;
         let (routes, mut sum) = (self.routes(), Stats::default());
         for (at, route) in routes.iter().enumerate() {
-            route.requests[1].store(route.requests[0].swap(0, Relaxed), Relaxed);
+            route.end_second();
             let has_turn = (at + second).is_multiple_of(routes.len().div_ceil(RESTING_MAX));
             if route.replica().is_some_and(|it| has_turn || !it.consensus.is_resting()) {
                 route.measure();
@@ -291,8 +292,8 @@ fn read_system(system: &Replica) -> storage::Result<(Map, Common)> {
 
 impl Route {
     fn new(shard: ShardId, router: Router) -> Self {
-        let (replica, is_serving, nodes, requests, stats, relay) = Default::default();
-        Self { shard, router, replica, is_serving, nodes, requests, stats, relay }
+        let (replica, is_serving, nodes, requests, unled_s, stats, relay) = Default::default();
+        Self { shard, router, replica, is_serving, nodes, requests, unled_s, stats, relay }
     }
 
     /// Its first slot.
@@ -328,6 +329,24 @@ impl Route {
     /// [`Stats::data_bytes`] as measured last.
     pub fn data_bytes(&self) -> u64 {
         self.stats.lock().data_bytes()
+    }
+
+    /// To be called once a second.
+    fn end_second(&self) {
+        let all = self.requests();
+        self.requests[1].store(all - self.requests[2].swap(all, Relaxed), Relaxed);
+        let is_unled = self.serving().is_some_and(|replica| !replica.is_led());
+        self.unled_s.store(if is_unled { self.unled().as_secs() + 1 } else { 0 }, Relaxed);
+    }
+
+    /// How many requests this node's clients have had for it.
+    pub fn requests(&self) -> u64 {
+        self.requests[0].load(Relaxed)
+    }
+
+    /// For how long the replica that serves here has had no leader.
+    pub fn unled(&self) -> Duration {
+        Duration::from_secs(self.unled_s.load(Relaxed))
     }
 
     pub(super) fn count(&self, requests: usize) {
