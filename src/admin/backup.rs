@@ -22,7 +22,7 @@ pub struct BackupView {
     pub every_s: Option<u64>,
     /// When the last one was taken that is verified, in milliseconds since 1970.
     pub verified_ms: Option<u64>,
-    /// The last log index that is archived.
+    /// The last log index that is archived; none with shards.
     pub archived_index: Option<u64>,
 }
 

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{Error, Repository, Result};
+use crate::keyspace::split;
 
 /// A segment is ended when it has so much.
 pub const SEGMENT_BYTES: usize = 4 << 20;
@@ -91,13 +92,17 @@ impl Repository {
         self.note(Span::after(after)).await
     }
 
-    /// Archives the entries that follow a span, and returns it with them.
+    /// Archives the entries that follow a span, or the first of them, and returns it with those. A split becomes a gap.
     ///
     /// # Errors
     /// When the location cannot be written to.
-    pub async fn archive(&self, span: Span, entries: Vec<Committed>) -> Result<Span> {
+    pub async fn archive(&self, span: Span, mut entries: Vec<Committed>) -> Result<Span> {
         let follows = entries.iter().zip(span.last + 1..).all(|(entry, at)| entry.index == at);
         assert!(follows && !entries.is_empty(), "the log is archived without gaps");
+        match entries.iter().position(|entry| split::slot_in(entry).is_some()) {
+            Some(0) => return self.restart_archive(span.last + 1).await,
+            before => entries.truncate(before.unwrap_or(usize::MAX)),
+        }
         let segment = Segment { first: span.last + 1, last: span.last + entries.len() as u64 };
         let fingerprint = entries.last().map(fingerprint);
         let entries = entries.into_iter().map(|it| Entry { command: it.command, term: it.term });

@@ -4,9 +4,11 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::ops::Range;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
+use storage::SLOTS;
 
 use super::{Error, Location, Result};
 
@@ -30,9 +32,9 @@ pub struct Repository {
 pub struct BackupId {
     /// When it was taken, in milliseconds since 1970; not before its log time.
     pub time_ms: u64,
-    /// The last log entry that it holds.
+    /// The last log entry that it holds, of the system shard.
     pub index: u64,
-    /// The node that took it.
+    /// The node that took it, or had its parts taken.
     pub node: u64,
 }
 
@@ -59,10 +61,28 @@ pub struct Backup {
 
 /// What a backup consists of.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Manifest {
+#[serde(untagged)]
+pub(super) enum Manifest {
+    /// The one part of a cluster that has never split.
+    Whole(Part),
+    /// That of the system shard, then the others by their slots. A version that knows only the other form cannot
+    /// read this, and so cannot take the system shard for all.
+    Split { parts: Vec<Part> },
+}
+
+/// What a backup has of one shard.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Part {
+    /// Those that the shard had at that moment. A system shard that has split has none, and ends at 0.
+    #[serde(default = "all_slots")]
+    pub slots: Range<u16>,
     /// Of its state, as `talus cluster digest` tells it.
-    pub digest: String,
-    pub files: Vec<StoredFile>,
+    pub(super) digest: String,
+    pub(super) files: Vec<StoredFile>,
+}
+
+fn all_slots() -> Range<u16> {
+    0..SLOTS
 }
 
 /// A file of a checkpoint.
@@ -73,7 +93,7 @@ pub(super) struct StoredFile {
     /// What tells it from all other files, if it never changes. Its name does not: that is used again, with
     /// other contents, by other nodes and after a snapshot was installed.
     pub origin: Option<String>,
-    /// The id of the backup that has written its chunks.
+    /// The id of the backup that has written its chunks, and after a dot what tells its parts apart.
     pub owner: String,
 }
 
@@ -115,19 +135,11 @@ impl Repository {
         Ok(ids.into_iter().map(|id| Backup { id, check: check(id) }).collect())
     }
 
-    /// The size of a backup, with what it shares with others.
-    ///
-    /// # Errors
-    /// When its manifest cannot be read.
-    pub async fn bytes_of(&self, id: BackupId) -> Result<u64> {
-        Ok(self.manifest(id).await?.bytes())
-    }
-
     /// Notes what came of [fetching](Self::fetch) a backup, unless that says nothing about it.
     ///
     /// # Errors
     /// When the location cannot be written to.
-    pub async fn note_check(&self, id: BackupId, fetched: &Result<String>) -> Result<()> {
+    pub async fn note_check<T: Sync>(&self, id: BackupId, fetched: &Result<T>) -> Result<()> {
         match fetched {
             Ok(_) | Err(Error::Damaged { .. }) => self.mark(id, fetched.is_ok()).await,
             Err(_) => Ok(()),
@@ -142,14 +154,30 @@ impl Repository {
         self.delete(BACKUPS, outdated).await
     }
 
-    pub(super) async fn manifest(&self, id: BackupId) -> Result<Manifest> {
+    /// The parts of a backup, that of the system shard first.
+    ///
+    /// # Errors
+    /// When its manifest cannot be read, or is damaged.
+    pub async fn parts(&self, id: BackupId) -> Result<Vec<Part>> {
         let name = self.name(BACKUPS, id);
-        let found: Option<Manifest> = self.location.find_json(&name).await?;
-        let manifest = found.ok_or_else(|| self.location.damaged(&name, "missing"))?;
-        match manifest.files.iter().any(|file| file.name.contains('/')) {
-            true => Err(self.location.damaged(&name, "names a file outside of the backup")),
-            false => Ok(manifest),
-        }
+        let parts = match self.location.find_json(&name).await? {
+            Some(Manifest::Whole(part)) => vec![part],
+            Some(Manifest::Split { parts }) => parts,
+            None => return Err(self.location.damaged(&name, "missing")),
+        };
+        self.check_parts(id, &parts).map(|()| parts)
+    }
+
+    pub(super) fn check_parts(&self, id: BackupId, parts: &[Part]) -> Result<()> {
+        let follows = |end, part: &Part| (part.slots.start == end).then_some(part.slots.end);
+        let why = if parts.iter().try_fold(0, follows) != Some(SLOTS) {
+            "does not have each slot once"
+        } else if parts.iter().flat_map(|part| &part.files).any(|file| file.name.contains('/')) {
+            "names a file outside of the backup"
+        } else {
+            return Ok(());
+        };
+        Err(self.location.damaged(&self.name(BACKUPS, id), why))
     }
 
     pub(super) fn path(&self, name: &str) -> String {
@@ -170,14 +198,29 @@ impl Repository {
 }
 
 impl Manifest {
-    pub fn bytes(&self) -> u64 {
-        self.files.iter().fold(0, |sum, file| sum.saturating_add(file.bytes))
+    pub fn of(parts: Vec<Part>) -> Self {
+        <[Part; 1]>::try_from(parts)
+            .map_or_else(|parts| Self::Split { parts }, |[it]| Self::Whole(it))
+    }
+}
+
+impl Part {
+    /// The size of some parts, with what they share with other backups.
+    pub fn bytes(parts: &[Self]) -> u64 {
+        let files = parts.iter().flat_map(|part| &part.files);
+        files.fold(0, |sum, file| sum.saturating_add(file.bytes))
+    }
+
+    /// How much of it a backup has written itself.
+    pub fn bytes_written_by(&self, id: BackupId) -> u64 {
+        let own = self.files.iter().filter(|file| owner_of(&file.owner) == Some(id));
+        own.map(|file| file.bytes).sum()
     }
 }
 
 impl StoredFile {
     /// The numbers of its chunks.
-    pub fn chunks(&self) -> std::ops::Range<u64> {
+    pub fn chunks(&self) -> Range<u64> {
         0..self.bytes.div_ceil(CHUNK_BYTES)
     }
 

@@ -1,4 +1,4 @@
-//! Taking a backup: the files of a checkpoint that the last backup lacks, then the manifest.
+//! Taking a backup: of a checkpoint of each shard the files that the last backup lacks, then the manifest.
 
 use std::collections::BTreeMap;
 use std::fs::{DirEntry, File};
@@ -8,11 +8,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use futures::{StreamExt, TryStreamExt, stream};
+use serde::{Deserialize, Serialize};
 use storage::Store;
 
-use super::catalog::{BACKUPS, CHUNK_BYTES, FILES, Manifest, StoredFile, owner_of};
-use super::restore::digest_in;
-use super::{Backup, BackupId, Check, Error, Meter, REQUESTS_MAX, Repository, Result, on_disk};
+use super::catalog::{BACKUPS, CHUNK_BYTES, FILES, Manifest, Part, StoredFile, owner_of};
+use super::restore::{digest_of, open};
+use super::{BackupId, Check, Error, Meter, REQUESTS_MAX, Repository, Result, on_disk};
 use crate::clock::wall_clock_ms;
 
 /// The state of a replica at one log index, in hard links to its files.
@@ -43,40 +44,40 @@ impl Checkpoint {
     }
 }
 
+/// A backup that is begun: all that a node has to know to write a part of it.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub struct Draft {
+    /// Which it will be.
+    pub id: BackupId,
+    /// The newest one when it began.
+    base: Option<BackupId>,
+    /// Whether it may share files with that: not with a damaged one.
+    shares: bool,
+}
+
 impl Repository {
-    /// Makes a backup of a checkpoint, which is of no use afterwards.
+    /// Begins a backup with a checkpoint of the system shard.
     ///
     /// # Errors
-    /// When the location fails, or another backup is finished first.
-    pub async fn create(&self, mut checkpoint: Checkpoint, meter: &Meter) -> Result<BackupId> {
+    /// When the location cannot be read.
+    pub async fn draft(&self, of: &Checkpoint) -> Result<Draft> {
         let base = self.backups().await?.pop();
         // Whatever the clocks of two nodes say.
         let earliest = base.map_or(0, |base| base.id.time_ms.saturating_add(1));
-        checkpoint.id.time_ms = checkpoint.id.time_ms.max(earliest);
-        let id = checkpoint.id;
-        let written = match self.write_files(&checkpoint, base, meter).await {
-            Ok(manifest) => {
-                // If this fails it may yet arrive, so its files must stay.
-                self.location.put_json(&self.name(BACKUPS, id), &manifest).await?;
-                self.check_next_after(base, id).await
-            }
-            Err(error) => Err(error),
-        };
-        if written.is_err() {
-            // What stays is pruned after a later backup.
-            let _ = self.withdraw(id).await;
-        }
-        written.map(|()| id)
+        let id = BackupId { time_ms: of.id.time_ms.max(earliest), ..of.id };
+        let shares = base.is_some_and(|base| base.check != Check::Damaged);
+        Ok(Draft { id, base: base.map(|base| base.id), shares })
     }
 
-    async fn write_files(
-        &self,
-        of: &Checkpoint,
-        base: Option<Backup>,
-        meter: &Meter,
-    ) -> Result<Manifest> {
-        let (id, mut stored) = (of.id, self.shared_files(base).await?);
-        let mut files = on_disk(&of.dir, move |dir| files_in(dir, id)).await?;
+    /// Writes a part of a backup from a checkpoint, which is of no use afterwards.
+    ///
+    /// # Errors
+    /// When the location or the disk fails.
+    pub async fn write_part(&self, draft: Draft, of: Checkpoint, meter: &Meter) -> Result<Part> {
+        // An attempt that was given up may still be writing, so not even the same shard has the same name twice.
+        let owner = format!("{}.{:016x}", draft.id, rand::random::<u64>());
+        let (node, mut stored) = (of.id.node, self.shared_files(draft).await?);
+        let mut files = on_disk(&of.dir, move |dir| files_in(dir, node, &owner)).await?;
         let mut lacking = Vec::new();
         for file in &mut files {
             match file.origin.as_ref().and_then(|origin| stored.remove(origin)) {
@@ -90,24 +91,45 @@ impl Repository {
             chunks.buffered(REQUESTS_MAX).try_collect::<()>().await?;
         }
         // Only now: opening a checkpoint changes its files.
-        Ok(Manifest { digest: digest_in(&of.dir).await?, files })
+        let store = open(&of.dir).await?;
+        Ok(Part { slots: store.slots(), digest: digest_of(&store, &of.dir).await?, files })
     }
 
-    async fn check_next_after(&self, base: Option<Backup>, id: BackupId) -> Result<()> {
+    /// Makes a backup of its parts, or removes what there is of them if not all were written.
+    ///
+    /// # Errors
+    /// That of the parts; or when the location fails, or another backup was finished first.
+    pub async fn finish(&self, draft: Draft, parts: Result<Vec<Part>>) -> Result<BackupId> {
+        let id = draft.id;
+        let written = match parts.and_then(|parts| self.check_parts(id, &parts).map(|()| parts)) {
+            Ok(parts) => {
+                // If this fails it may yet arrive, so its files must stay.
+                self.location.put_json(&self.name(BACKUPS, id), &Manifest::of(parts)).await?;
+                self.check_is_next(draft).await
+            }
+            Err(error) => Err(error),
+        };
+        if written.is_err() {
+            // What stays is pruned after a later backup.
+            let _ = self.withdraw(id).await;
+        }
+        written.map(|()| id)
+    }
+
+    async fn check_is_next(&self, Draft { id, base, .. }: Draft) -> Result<()> {
         let newest = self.backups().await?.into_iter().map(|it| it.id).rfind(|it| *it != id);
-        if newest == base.map(|base| base.id) { Ok(()) } else { Err(Error::Overtaken) }
+        if newest == base { Ok(()) } else { Err(Error::Overtaken) }
     }
 
-    /// The files that a backup need not store again, by their origin. One after a damaged one shares nothing.
-    async fn shared_files(&self, base: Option<Backup>) -> Result<BTreeMap<String, StoredFile>> {
-        let Some(base) = base.filter(|base| base.check != Check::Damaged) else {
-            return Ok(BTreeMap::new());
+    /// The files that a backup need not store again, by their origin. Those of a shard may have been its parent's.
+    async fn shared_files(&self, draft: Draft) -> Result<BTreeMap<String, StoredFile>> {
+        let Some(base) = draft.base.filter(|_| draft.shares) else { return Ok(BTreeMap::new()) };
+        let parts = match self.parts(base).await {
+            Err(Error::Damaged { .. }) => self.mark(base, false).await.map(|()| Vec::new())?,
+            parts => parts?,
         };
-        let files = match self.manifest(base.id).await {
-            Err(Error::Damaged { .. }) => self.mark(base.id, false).await.map(|()| Vec::new())?,
-            manifest => manifest?.files,
-        };
-        Ok(files.into_iter().filter_map(|file| Some((file.origin.clone()?, file))).collect())
+        let files = parts.into_iter().flat_map(|part| part.files);
+        Ok(files.filter_map(|file| Some((file.origin.clone()?, file))).collect())
     }
 
     async fn upload(&self, dir: &Path, file: &StoredFile, chunk: u64, meter: &Meter) -> Result<()> {
@@ -131,14 +153,14 @@ impl Repository {
     }
 }
 
-fn files_in(dir: &Path, id: BackupId) -> io::Result<Vec<StoredFile>> {
-    std::fs::read_dir(dir)?.map(|entry| describe(&entry?, id)).collect()
+fn files_in(dir: &Path, node: u64, owner: &str) -> io::Result<Vec<StoredFile>> {
+    std::fs::read_dir(dir)?.map(|entry| describe(&entry?, node, owner)).collect()
 }
 
-fn describe(entry: &DirEntry, id: BackupId) -> io::Result<StoredFile> {
+fn describe(entry: &DirEntry, node: u64, owner: &str) -> io::Result<StoredFile> {
     let (name, data) = (entry.file_name().to_string_lossy().into_owned(), entry.metadata()?);
-    let (node, inode, written) = (id.node, data.ino(), (data.mtime(), data.mtime_nsec()));
+    let (inode, written) = (data.ino(), (data.mtime(), data.mtime_nsec()));
     let origin = format!("{node}/{name}/{inode}/{}.{:09}", written.0, written.1);
     let origin = name.ends_with(".sst").then_some(origin);
-    Ok(StoredFile { name, bytes: data.len(), origin, owner: id.to_string() })
+    Ok(StoredFile { name, bytes: data.len(), origin, owner: owner.into() })
 }

@@ -28,9 +28,15 @@ impl Meter {
         (self.done.load(Relaxed), self.total.load(Relaxed))
     }
 
-    pub(super) fn begin(&self, total: u64) {
+    /// Begins a transfer of so many bytes.
+    pub fn begin(&self, total: u64) {
         self.done.store(0, Relaxed);
         self.total.store(total, Relaxed);
+    }
+
+    /// Counts bytes that have passed another meter.
+    pub fn count(&self, bytes: u64) {
+        self.total.fetch_max(self.done.fetch_add(bytes, Relaxed) + bytes, Relaxed);
     }
 
     /// Returns when so many more bytes may pass.

@@ -5,17 +5,20 @@
 //! LOCATION/CLUSTER/schedule                  how often backups are taken
 //! LOCATION/CLUSTER/backups/ID                the manifest of a backup, written last
 //! LOCATION/CLUSTER/backups/ID.verified       what came of restoring it; or ID.damaged
-//! LOCATION/CLUSTER/files/ID.NAME.N           a chunk of a file of a checkpoint; later backups share it
+//! LOCATION/CLUSTER/files/ID.PART.NAME.N      a chunk of a file of a checkpoint; later backups share it
 //! LOCATION/CLUSTER/log/FIRST-LAST            log entries
 //! LOCATION/CLUSTER/archived                  how far those reach
 //! ```
-//! Nothing here needs a cluster; `src/node/backup/` decides which node does what, and when.
+//! A backup has a *part* for each shard: a checkpoint of one replica. Nothing here needs a cluster;
+//! `src/node/backup/` decides which node does what, and when.
 //!
 //! Invariants
 //! * Every object is written whole, and read only if it is what was written under its name (`seal`).
+//! * The parts of a backup have each slot once.
 //! * A backup has no files but its own and those of the one before it, and counts only if no other was
 //!   finished meanwhile. So pruning needs no lock (`prune`).
 //! * Only committed entries are archived. They are the same at every node, so any may archive them, and twice.
+//! * The archive is that of the system shard, and has a gap where that splits: no replay gets to where the keys are elsewhere.
 //! * A restore gives the state that was asked for, or nothing.
 
 mod archive;
@@ -36,9 +39,11 @@ use std::fmt::Display;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
+use serde::{Deserialize, Serialize};
+
 pub use archive::{SEGMENT_BYTES, Span};
-pub use catalog::{Backup, BackupId, Check, Repository};
-pub use create::Checkpoint;
+pub use catalog::{Backup, BackupId, Check, Part, Repository};
+pub use create::{Checkpoint, Draft};
 pub use location::Location;
 pub use meter::Meter;
 pub use plan::{Plan, Target};
@@ -53,7 +58,7 @@ const REQUESTS_MAX: usize = 4;
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// Why something was not done, in one line.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum Error {
     /// The location cannot be reached, or refuses.
     #[error("{place}: {why}")]

@@ -11,7 +11,7 @@ use proto::log::v1::{Entry, Item};
 use raft::Committed;
 
 use super::archive::{Segment, chain, reach};
-use super::{BackupId, Check, Error, REQUESTS_MAX, Repository, Result, time_text};
+use super::{Backup, BackupId, Check, Error, REQUESTS_MAX, Repository, Result, time_text};
 use crate::commands;
 
 /// A flush is looked for so long before one that may repeat it, in log time: far more than a write is tried for.
@@ -51,6 +51,9 @@ impl Repository {
         // Only this shows that the last segments are missing. It is written after them, so it is read before.
         let noted = self.archived().await.ok().flatten().map(|span| span.last);
         let (backups, segments) = (self.usable(target.backup).await?, self.segments().await?);
+        if let Some(plan) = self.plan_with_shards(target, &backups).await? {
+            return Ok(plan);
+        }
         let ends = segments.iter().map(|it| it.last).chain(backups.iter().map(|it| it.index));
         let index = match target {
             Target { index: Some(index), .. } => index,
@@ -65,6 +68,9 @@ impl Repository {
         let fits = |it: &&BackupId| it.index < index || (it.index == index && last.is_none());
         let backup = backups.iter().filter(fits).max_by_key(|it| it.index);
         let backup = *backup.ok_or_else(|| too_early(&format!("log index {index}")))?;
+        if self.is_split(backup).await? {
+            return Err(has_shards(backup));
+        }
         let reached = reach(&segments, backup.index);
         if reached < index {
             return Err(out_of_reach(&format!("log index {index}"), backup, reached));
@@ -74,7 +80,29 @@ impl Repository {
         Ok(Plan { backup, index, last, segments })
     }
 
-    /// The log indexes that can be restored to, in order.
+    /// The plan if the newest backup, or the newest up to a time, has shards: it is that backup, and no other state.
+    async fn plan_with_shards(&self, target: Target, backups: &[BackupId]) -> Result<Option<Plan>> {
+        let is_early = |it: &&BackupId| target.time_ms.is_none_or(|time| it.time_ms <= time);
+        let Some(&backup) = backups.iter().rfind(is_early) else { return Ok(None) };
+        match target {
+            // That may be from before the first split.
+            Target { index: Some(_), .. } => Ok(None),
+            _ if !self.is_split(backup).await? => Ok(None),
+            Target { time_ms: Some(_), .. } => Err(has_shards(backup)),
+            Target { before_flush: true, .. } => Err(has_shards(backup)),
+            _ => Ok(Some(Plan { backup, index: backup.index, last: None, segments: Vec::new() })),
+        }
+    }
+
+    /// Whether a backup has shards. That it is damaged is for whoever fetches it to find, and to note.
+    async fn is_split(&self, backup: BackupId) -> Result<bool> {
+        match self.parts(backup).await {
+            Err(Error::Damaged { .. }) => Ok(false),
+            parts => Ok(parts?.len() > 1),
+        }
+    }
+
+    /// The log indexes that can be restored to, in order. None are from after the first split.
     ///
     /// # Errors
     /// When the location cannot be read.
@@ -82,8 +110,12 @@ impl Repository {
         let (mut backups, segments) = (self.backups().await?, self.segments().await?);
         backups.retain(|backup| backup.check != Check::Damaged);
         backups.sort_by_key(|backup| backup.id.index);
-        let ranges = backups.iter().map(|it| it.id.index..=reach(&segments, it.id.index));
-        let mut ranges = Vec::from_iter(ranges);
+        let mut ranges = Vec::new();
+        for Backup { id, .. } in backups {
+            if !self.is_split(id).await? {
+                ranges.push(id.index..=reach(&segments, id.index));
+            }
+        }
         ranges.dedup_by_key(|range| *range.end());
         Ok(ranges)
     }
@@ -184,6 +216,13 @@ fn decode(entry: &Committed) -> Entry {
 fn flushes(item: &Item) -> bool {
     let mut rows = item.requests.iter().filter_map(|it| commands::resolve(&it.args).ok());
     rows.any(|row| ["flushall", "flushdb"].contains(&row.name))
+}
+
+pub(super) fn has_shards(backup: BackupId) -> Error {
+    Error::OutOfReach(format!(
+        "the log of a cluster with shards is not archived, so it is restored to no other state than that of a \
+         backup, such as {backup}"
+    ))
 }
 
 fn too_early(wanted: &str) -> Error {

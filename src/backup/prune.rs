@@ -37,13 +37,13 @@ impl Repository {
     async fn chunks_of(&self, backups: &[Backup], newest: &Backup) -> Result<BTreeSet<String>> {
         let mut chunks = BTreeSet::new();
         for backup in backups {
-            let files = match self.manifest(backup.id).await {
+            let parts = match self.parts(backup.id).await {
                 // Nobody can restore it. But only the newest tells what backups share that were taken since
                 // the listing, and the pruning after one of those may have removed it.
                 Err(super::Error::Damaged { .. }) if backup != newest => Vec::new(),
-                manifest => manifest?.files,
+                parts => parts?,
             };
-            for file in files {
+            for file in parts.iter().flat_map(|part| &part.files) {
                 chunks.extend(file.chunks().map(|number| file.chunk_name(number)));
             }
         }

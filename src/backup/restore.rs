@@ -10,12 +10,13 @@ use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use raft::{Committed, StateMachine, detached_record, sync_dir};
-use serde::Serialize;
 use storage::{Options, SLOTS, Shared, Store};
 use tokio::time::sleep;
 
-use super::catalog::{BACKUPS, CHUNK_BYTES, FILES, StoredFile};
+use super::catalog::{BACKUPS, CHUNK_BYTES, FILES, Part, StoredFile};
+use super::plan::has_shards;
 use super::{BackupId, Error, Meter, Plan, REQUESTS_MAX, Repository, Result, on_disk};
+use crate::commands::DATABASES;
 use crate::config::Disk;
 use crate::identity::Seed;
 use crate::keyspace::{Home, Keyspace, level};
@@ -27,48 +28,74 @@ const REPLAY_MEMORY_BYTES: usize = 256 << 20;
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// A state that was restored.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Restored {
-    /// Its last log entry.
-    pub index: u64,
     /// Its log time, in milliseconds since 1970.
     pub time_ms: u64,
     /// Its keys, in all databases.
     pub keys: u64,
-    /// As `talus cluster digest` told it at that index.
+    /// As `talus cluster digest` told it then.
     pub digest: String,
 }
 
 impl Repository {
-    /// Restores a backup into a directory that does not exist yet, and compares its digest with that of the
-    /// original, which is returned. So many bytes of that disk stay free.
+    /// Restores each part of a backup into a seed. Unless it `keeps` them, each makes room for the next.
     ///
     /// # Errors
     /// [`Error::Damaged`] if the fault is the backup's.
     pub async fn fetch(
         &self,
         id: BackupId,
+        seed: &Seed,
+        keeps: bool,
+        meter: &Meter,
+    ) -> Result<Vec<Restored>> {
+        let (parts, mut restored) = (self.parts(id).await?, Vec::new());
+        let (bytes, keeps) = (Part::bytes(&parts), keeps || parts.len() == 1);
+        on_disk(&seed.dir(), move |dir| check_room(dir, if keeps { bytes } else { 0 })).await?;
+        meter.begin(bytes);
+        for (place, part) in parts.iter().enumerate() {
+            let dir = if place == 0 { seed.store_dir() } else { seed.shard_dir(part.slots.start) };
+            restored.push(self.fetch_part(id, part, &dir, 0, meter).await?);
+            if !keeps {
+                on_disk(&dir, |dir| std::fs::remove_dir_all(dir)).await?;
+            }
+        }
+        Ok(restored)
+    }
+
+    /// Restores a part into a directory that does not exist yet, and compares it with the original. So many bytes of
+    /// that disk stay free.
+    ///
+    /// # Errors
+    /// [`Error::Damaged`] if the fault is the backup's.
+    pub async fn fetch_part(
+        &self,
+        id: BackupId,
+        part: &Part,
         dir: &Path,
         spare: u64,
         meter: &Meter,
-    ) -> Result<String> {
-        let manifest = self.manifest(id).await?;
-        let needed = manifest.bytes().saturating_add(spare);
+    ) -> Result<Restored> {
+        let needed = Part::bytes(std::slice::from_ref(part)).saturating_add(spare);
         on_disk(dir, move |dir| create_with_room(dir, needed)).await?;
-        meter.begin(manifest.bytes());
-        for file in &manifest.files {
+        for file in &part.files {
             self.download(file, &dir.join(&file.name), meter).await?;
         }
         on_disk(dir, sync_dir).await?;
-        let (found, wanted) = (digest_in(dir).await?, manifest.digest);
-        if found != wanted {
-            let why = format!("restores to the digest {found} instead of {wanted}");
-            return Err(self.location.damaged(&self.name(BACKUPS, id), why));
-        }
-        Ok(found)
+        let store = open(dir).await?;
+        let (found, wanted) = (Restored::of(&store, dir).await?, &part.digest);
+        let why = if found.digest != *wanted {
+            format!("restores to the digest {} instead of {wanted}", found.digest)
+        } else if store.slots() != part.slots {
+            format!("restores to the slots {:?} instead of {:?}", store.slots(), part.slots)
+        } else {
+            return Ok(found);
+        };
+        Err(self.location.damaged(&self.name(BACKUPS, id), why))
     }
 
-    /// Applies the archive to the backup of a plan, which was [fetched](Self::fetch) into a seed and has this digest.
+    /// Applies the archive to the backup of a plan, which was [fetched](Self::fetch) into a seed with this outcome.
     ///
     /// # Errors
     /// When the archive is damaged or cannot be read, or the disk is full.
@@ -76,9 +103,14 @@ impl Repository {
         &self,
         plan: &Plan,
         seed: &Seed,
-        digest: String,
+        fetched: Vec<Restored>,
         meter: &Meter,
-    ) -> Result<Restored> {
+    ) -> Result<Vec<Restored>> {
+        if plan.segments.is_empty() {
+            return Ok(fetched);
+        } else if fetched.len() > 1 {
+            return Err(has_shards(plan.backup));
+        }
         let dir = &seed.dir();
         let options = Options { waits_for_room: false, ..Options::default() };
         let home = Home::new(dir.clone(), options, Shared::new(REPLAY_MEMORY_BYTES));
@@ -86,14 +118,12 @@ impl Repository {
         let store = keyspace.current().load_full();
         let replayed = async {
             self.apply(plan, keyspace, dir, meter).await?;
-            if plan.segments.is_empty() { Ok(digest) } else { digest_of(&store, dir).await }
+            Restored::of(&store, dir).await
         };
-        let digest = replayed.await;
-        let keys = store.stats().dbs.iter().map(|db| db.keys).sum();
-        let time_ms = store.log_time();
+        let restored = replayed.await;
         let closed = on_disk(dir, move |_| store.close()).await;
-        let digest = digest?;
-        closed.map(|()| Restored { index: plan.index, time_ms, keys, digest })
+        let restored = restored?;
+        closed.map(|()| vec![restored])
     }
 
     async fn apply(
@@ -135,9 +165,26 @@ impl Repository {
     }
 }
 
+impl Restored {
+    async fn of(store: &Arc<Store>, dir: &Path) -> Result<Self> {
+        let (digest, time_ms) = (digest_of(store, dir).await?, store.log_time());
+        let store = Arc::clone(store);
+        // Just after a split its figures include the keys of its neighbour.
+        let count = move |_: &Path| {
+            let keys = (0..DATABASES).map(|db| store.view(db, 0).own_key_count());
+            keys.sum::<storage::Result<u64>>()
+        };
+        Ok(Self { time_ms, keys: on_disk(dir, count).await?, digest })
+    }
+}
+
 fn create_with_room(dir: &Path, bytes: u64) -> io::Result<()> {
     // It holds all data, decrypted, and may lie where others look.
     DirBuilder::new().mode(0o700).create(dir)?;
+    check_room(dir, bytes)
+}
+
+fn check_room(dir: &Path, bytes: u64) -> io::Result<()> {
     match Disk::of(dir).map(|disk| disk.free_bytes).filter(|free| *free < bytes) {
         Some(free) => Err(io::Error::other(format!("{bytes} bytes are needed, {free} are free"))),
         None => Ok(()),
@@ -152,18 +199,18 @@ fn apply_all(mut keyspace: Keyspace, mut entries: &[Committed]) -> io::Result<Ke
     Ok(keyspace)
 }
 
-/// The digest of the state in a directory that no store has open.
-pub(super) async fn digest_in(dir: &Path) -> Result<String> {
+/// The store in a directory, to be read once.
+pub(super) async fn open(dir: &Path) -> Result<Arc<Store>> {
     let open = |dir: &Path| {
         let options = Options { background: false, ..Options::default() };
         let store = Store::open(dir, &options, &Shared::new(DIGEST_MEMORY_BYTES));
         store.map_err(io::Error::other).and_then(|it| level::check(it.level()).map(|()| it))
     };
-    digest_of(&on_disk(dir, open).await?, dir).await
+    on_disk(dir, open).await
 }
 
 /// No thread waits for it, so that it ends at once when nobody does.
-async fn digest_of(store: &Arc<Store>, dir: &Path) -> Result<String> {
+pub(super) async fn digest_of(store: &Arc<Store>, dir: &Path) -> Result<String> {
     let store = Arc::clone(store);
     let digester = on_disk(dir, move |_| store.digester(0..SLOTS)).await?;
     while !digester.is_finished() {

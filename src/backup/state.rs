@@ -26,6 +26,8 @@ pub struct State {
     pub changed: Notify,
     /// The job that runs, or ran last.
     pub job: Mutex<Option<(Job, Arc<Meter>)>>,
+    /// Held while a part is written or verified here.
+    pub turn: tokio::sync::Mutex<()>,
 }
 
 /// What was seen at the location. Times are milliseconds since 1970.

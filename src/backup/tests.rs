@@ -26,6 +26,12 @@ fn unlimited() -> Meter {
     Meter::new(|| 0)
 }
 
+async fn create(repository: &Repository, of: Checkpoint, meter: &Meter) -> Result<BackupId> {
+    let draft = repository.draft(&of).await?;
+    let part = repository.write_part(draft, of, meter).await;
+    repository.finish(draft, part.map(|part| vec![part])).await
+}
+
 impl World {
     fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
@@ -68,14 +74,14 @@ impl World {
     /// A verified backup, and how many bytes it has written.
     async fn backup(&self) -> (BackupId, u64) {
         let meter = unlimited();
-        let id = self.repository.create(self.checkpoint().await, &meter).await.unwrap();
+        let id = create(&self.repository, self.checkpoint().await, &meter).await.unwrap();
         self.fetch(id).await.unwrap();
         self.repository.mark(id, true).await.unwrap();
         (id, meter.progress().0)
     }
 
-    async fn fetch(&self, id: BackupId) -> Result<String> {
-        self.repository.fetch(id, &self.scratch(), 0, &unlimited()).await
+    async fn fetch(&self, id: BackupId) -> Result<Vec<Restored>> {
+        self.repository.fetch(id, &Seed::begin(&self.scratch()).unwrap(), true, &unlimited()).await
     }
 
     async fn archive(&self, first: u64, last: u64) {
@@ -87,9 +93,9 @@ impl World {
     async fn restore(&self, target: Target) -> Result<(u64, u64)> {
         let (plan, meter) = (self.repository.plan(target).await?, unlimited());
         let seed = Seed::begin(&self.scratch()).unwrap();
-        let digest = self.repository.fetch(plan.backup, &seed.store_dir(), 0, &meter).await?;
-        let restored = self.repository.replay(&plan, &seed, digest, &meter).await?;
-        Ok((restored.index, restored.keys))
+        let fetched = self.repository.fetch(plan.backup, &seed, true, &meter).await?;
+        let restored = self.repository.replay(&plan, &seed, fetched, &meter).await?;
+        Ok((plan.index, restored[0].keys))
     }
 
     async fn ids(&self) -> Vec<BackupId> {
@@ -193,12 +199,12 @@ async fn no_chunk_is_pruned_without_the_newest_manifest() {
     world.backup().await;
     let (second, third) = (world.backup().await.0, world.backup().await.0);
     // What a slow node finds that has listed the backups before the third was taken.
-    let (repository, manifest) = (&world.repository, world.repository.manifest(third).await);
+    let (repository, parts) = (&world.repository, world.repository.parts(third).await);
     repository.delete(BACKUPS, vec![third.to_string()]).await.unwrap();
     repository.location.put(&repository.name(BACKUPS, second), Vec::new()).await.unwrap();
     assert!(repository.prune(1).await.is_err());
     let name = repository.name(BACKUPS, third);
-    repository.location.put_json(&name, &manifest.unwrap()).await.unwrap();
+    repository.location.put_json(&name, &parts.unwrap()[0]).await.unwrap();
     world.fetch(third).await.unwrap();
 }
 
@@ -238,7 +244,7 @@ async fn a_backup_beside_which_another_is_finished_withdraws() {
     world.backup().await;
     let (checkpoint, rate) = (world.checkpoint().await, unlimited());
     let repository = world.repository.clone();
-    let mut slow = Box::pin(repository.create(checkpoint, &rate));
+    let mut slow = Box::pin(create(&repository, checkpoint, &rate));
     // It stands still once it has chosen what it shares.
     while rate.progress().1 == 0 {
         assert!(futures::poll!(&mut slow).is_pending());
@@ -253,11 +259,39 @@ async fn a_backup_beside_which_another_is_finished_withdraws() {
 }
 
 #[tokio::test]
+async fn parts_that_miss_a_slot_or_have_one_twice_make_no_backup() {
+    let mut world = World::new();
+    world.write(&["SET a x"]);
+    let (checkpoint, repository) = (world.checkpoint().await, &world.repository);
+    let draft = repository.draft(&checkpoint).await.unwrap();
+    let part = repository.write_part(draft, checkpoint, &unlimited()).await.unwrap();
+    for bounds in [[0, 7, 8, 16384], [0, 8, 7, 16384], [1, 8, 8, 16384], [0, 8, 8, 16383]] {
+        let slots = [0..0, bounds[0]..bounds[1], bounds[2]..bounds[3]];
+        let parts = slots.map(|slots| Part { slots, ..part.clone() }).into();
+        assert!(matches!(repository.finish(draft, Ok(parts)).await, Err(Error::Damaged { .. })));
+    }
+    assert!(world.ids().await.is_empty() && repository.list(FILES).await.unwrap().is_empty());
+}
+
+#[tokio::test]
+async fn a_manifest_from_before_shards_is_of_all_slots() {
+    let mut world = World::new();
+    world.write(&["SET a x"]);
+    let (id, repository) = (world.backup().await.0, &world.repository);
+    let Part { digest, files, .. } = repository.parts(id).await.unwrap().remove(0);
+    let old = serde_json::json!({ "digest": digest, "files": files });
+    repository.location.put_json(&repository.name(BACKUPS, id), &old).await.unwrap();
+    assert_eq!(world.restore(Target::default()).await, Ok((1, 1)));
+}
+
+#[tokio::test]
 async fn a_restore_does_not_begin_without_room() {
     let mut world = World::new();
     world.write(&["SET a x"]);
     let (id, _) = world.backup().await;
-    let fetched = world.repository.fetch(id, &world.scratch(), u64::MAX, &unlimited()).await;
+    let part = world.repository.parts(id).await.unwrap().remove(0);
+    let fetched =
+        world.repository.fetch_part(id, &part, &world.scratch(), u64::MAX, &unlimited()).await;
     assert!(matches!(fetched, Err(Error::Local { why, .. }) if why.ends_with("are free")));
 }
 

@@ -1,4 +1,5 @@
-//! The seed of a cluster: a store that a restore or an import has written into an empty data directory.
+//! The seed of a cluster: what a restore or an import has written into an empty data directory. That is the store of the
+//! system shard and, if that has split, one for each of the others.
 //!
 //! The node that is first started there founds a cluster with it. Until then it is nobody's: it may be
 //! copied or moved, and every copy founds a cluster of its own.
@@ -51,7 +52,17 @@ impl Seed {
         self.dir().join(STORE)
     }
 
-    /// Declares it whole. The store is closed by now.
+    /// Where the store of the shard belongs that begins at a slot.
+    pub fn shard_dir(&self, first: u16) -> PathBuf {
+        Self::shard_beside(&self.store_dir(), first)
+    }
+
+    /// The same in a seed whose first store is given.
+    pub fn shard_beside(store: &Path, first: u16) -> PathBuf {
+        store.with_file_name(format!("slots-{first}"))
+    }
+
+    /// Declares it whole. The stores are closed by now.
     ///
     /// # Errors
     /// Those of the file system.

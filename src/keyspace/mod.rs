@@ -14,6 +14,7 @@
 mod broken;
 mod budget;
 mod client_sessions;
+pub mod founding;
 mod home;
 pub mod level;
 mod observer;

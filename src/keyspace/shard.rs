@@ -10,6 +10,7 @@
 //! Users, functions, limits and the feature level are needed while an entry is applied, so each shard has a copy of them.
 //! It only goes on to a later state of the system shard.
 
+use std::io;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
@@ -68,6 +69,14 @@ pub fn for_each_note(view: &View<'_>, mut f: impl FnMut(&[u8], u64, &[u8])) -> s
     })
 }
 
+/// Deletes all notes.
+pub(super) fn forget_notes(txn: &mut Txn<'_>) -> storage::Result<()> {
+    let mut rows = Vec::new();
+    for_each_note(&txn.view(), |name, _, _| rows.push([NOTES, name].concat()))?;
+    rows.iter().for_each(|row| txn.delete_system(row));
+    Ok(())
+}
+
 fn split_version(row: &[u8]) -> (u64, &[u8]) {
     row.split_first_chunk().map_or((0, row), |(version, rest)| (u64::from_be_bytes(*version), rest))
 }
@@ -109,6 +118,12 @@ impl Common {
         let (index, digest) = split_version(&row);
         Ok(self.index > index && self.digest != split_version(digest).0)
     }
+}
+
+/// Makes it a shard's, even if that has a later one: the system shard is going to use those log indexes again.
+pub(super) fn replace_common(txn: &mut Txn<'_>, common: &Common) -> io::Result<()> {
+    txn.delete_system(COMMON);
+    apply(txn, &common.request[1..]).map(drop).map_err(|why| io::Error::other(format!("{why:?}")))
 }
 
 fn for_each_common_row(view: &View<'_>, mut f: impl FnMut(&[u8], &[u8])) -> storage::Result<()> {

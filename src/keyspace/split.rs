@@ -35,7 +35,7 @@ pub fn entry(at: u16) -> Bytes {
 }
 
 /// Where an entry splits, if it does.
-pub(super) fn slot_in(entry: &Committed) -> Option<u16> {
+pub fn slot_in(entry: &Committed) -> Option<u16> {
     let command = entry.command.as_ref().filter(|command| command.len() <= ENTRY_BYTES_MAX)?;
     Entry::decode(&command[..]).ok()?.split_at?.try_into().ok()
 }

@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 use super::{backend, backup, changes, guests, service, stats, verify};
 use crate::admin::backup::Interval;
 use crate::admin::{Action, Code, Refusal};
-use crate::backup::Task;
+use crate::backup::{BackupId, Draft, Task};
 use crate::identity::Marks;
 use crate::server::{Barred, Replica, Request, Server};
 
@@ -56,6 +56,10 @@ pub(super) enum Order {
     Backup { task: Task },
     /// Say how far that is.
     BackupJob,
+    /// Write the part of a backup that is the shard from this slot on.
+    WritePart { draft: Draft, first: u16 },
+    /// Restore that part, to see that it does.
+    VerifyPart { backup: BackupId, first: u16 },
     /// To the leader: set how often one is taken.
     ScheduleBackups { interval: Interval },
     /// Say your numbers.
@@ -76,6 +80,7 @@ impl Order {
             Self::Drain { .. } | Self::Digest { .. } => 10,
             Self::Backup { .. } | Self::BackupJob | Self::Settings => 10,
             Self::Commands { .. } => guests::TIME_MAX.as_secs() + 1,
+            Self::WritePart { .. } | Self::VerifyPart { .. } => backup::parts::PART_MAX.as_secs(),
             Self::ScheduleBackups { .. } => 45,
             Self::Preflight { .. } | Self::Condemn { .. } => 30,
             Self::Rejoin { .. } => 45,
@@ -165,6 +170,12 @@ fn carry_out(server: &Arc<Server>, order: Order) -> BoxFuture<'_, Result<Value, 
             }
             Order::Backup { task } => return Ok(json!(backup::job::begin(server, task)?)),
             Order::BackupJob => return Ok(json!(backup::own_job(server)?)),
+            Order::WritePart { draft, first } => {
+                return Ok(json!(backup::parts::write(server, draft, first).await?));
+            }
+            Order::VerifyPart { backup, first } => {
+                return Ok(json!(backup::parts::verify(server, backup, first).await?));
+            }
             Order::ScheduleBackups { interval } => {
                 return Ok(json!(backup::set_schedule(server, interval).await?));
             }

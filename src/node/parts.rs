@@ -5,6 +5,7 @@ mod marks;
 mod settings;
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -391,18 +392,18 @@ impl Parts {
             leave(&old).await;
         }
         self.close(&old).await;
-        self.replace(server, self.life_of_own(&old, Marks::default()).await).await;
+        self.replace(server, self.life_of_own(server.shards.load_full(), Marks::default()).await)
+            .await;
         Ok(())
     }
 
     /// A new cluster whose first state is this node's data.
-    async fn life_of_own(&self, old: &Arc<Replica>, marks: Marks) -> Result<Life, String> {
-        let dir = self.data.prepare().map_err(|e| e.to_string())?;
-        let store = old.current.load_full();
-        let node = self.own_node(false);
-        let me = old.identity.node;
-        let copied =
-            tokio::task::spawn_blocking(move || founding::copy_for_founder(&store, &dir, me, node));
+    async fn life_of_own(&self, shards: Arc<Shards>, marks: Marks) -> Result<Life, String> {
+        let old = Arc::clone(&shards.system);
+        let (me, store) = (old.identity.node, old.current.load_full());
+        let founder = self.prepare_founder(me).map_err(|e| e.to_string())?;
+        let shard_at = move |first| shards.store_at(first).ok_or(ErrorKind::NotFound.into());
+        let copied = tokio::task::spawn_blocking(move || founder.copy(&store, shard_at));
         copied.await.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
         let name = old.identity.cluster_name.clone();
         let mut identity = Identity::new(ClusterId(rand::random()), me, name);

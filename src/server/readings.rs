@@ -242,7 +242,7 @@ impl Server {
     /// All metrics, as `/metrics` answers.
     pub fn metrics(&self) -> String {
         let (config, replica) = (self.config.config(), self.replica.load_full());
-        let store = replica.current.load_full();
+        let (store, backups) = (replica.current.load_full(), self.backups.known.lock().clone());
         let node = Node {
             server: self,
             status: replica.consensus.status(),
@@ -250,7 +250,8 @@ impl Server {
             store: self.shards.load().stats(),
             engine: store.engine_stats(),
             disk: Disk::of(config.node.data_dir.as_ref()),
-            backups: self.backups.known.lock().clone(),
+            // With shards the archive has no writes of clients.
+            backups: Known { archived: backups.archived.filter(|_| !self.is_split()), ..backups },
             config,
             replica,
         };

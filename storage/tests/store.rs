@@ -525,8 +525,6 @@ fn a_directory_can_change_hands() {
     let digest = store.digest().expect("digests");
     drop(store);
     assert_eq!(Store::applied_in(&copy), Ok(Some(Bytes::from_static(b"1"))));
-    Store::rewrite_applied(&copy, b"another log").expect("rewrites");
-    assert_eq!(Store::applied_in(&copy), Ok(Some(Bytes::from_static(b"another log"))));
     let store = open(&copy);
     assert_eq!(get(&store, 0, "k").as_deref(), Some("v"));
     assert_eq!(store.digest(), Ok(digest));

@@ -12,14 +12,14 @@ use crate::missing;
 use crate::processes::{Cluster, Node, free_port, url_at};
 
 /// A location, and what `talus` needs to use it.
-struct Backups {
-    location: String,
+pub struct Backups {
+    pub location: String,
     env: Vec<(&'static str, String)>,
     dir: tempfile::TempDir,
 }
 
 impl Backups {
-    fn new() -> Self {
+    pub fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         Self { location: format!("{}/backups", dir.path().display()), env: Vec::new(), dir }
     }
@@ -47,39 +47,39 @@ impl Backups {
 
     /// The same of `talus backup VERB LOCATION ARGS`.
     #[track_caller]
-    fn read(&self, verb: &str, args: &[&str], code: i32, words: &[&str]) -> String {
+    pub fn read(&self, verb: &str, args: &[&str], code: i32, words: &[&str]) -> String {
         self.talus(&[&["backup", verb, &self.location], args].concat(), code, words)
     }
 
     /// The same of `talus backup ARGS` at a node.
     #[track_caller]
-    fn ask(&self, node: &Node, args: &[&str], code: i32, words: &[&str]) -> String {
+    pub fn ask(&self, node: &Node, args: &[&str], code: i32, words: &[&str]) -> String {
         self.talus(&[&["backup"], args, &["--url", &url_at(node.port, "")]].concat(), code, words)
     }
 
     /// Takes a backup, and returns how many bytes that has written.
     #[track_caller]
-    fn create(&self, node: &Node) -> u64 {
+    pub fn create(&self, node: &Node) -> u64 {
         let said = self.ask(node, &["create"], 0, &["is verified"]);
         said.split(" new bytes").next().unwrap().rsplit(' ').next().unwrap().parse().unwrap()
     }
 
     /// The cluster that is founded with what these options restore.
     #[track_caller]
-    fn found(&self, name: &str, args: &[&str]) -> Cluster {
+    pub fn found(&self, name: &str, args: &[&str]) -> Cluster {
         self.read("restore", &[args, &["--data-dir", &self.path(name)]].concat(), 0, &[]);
         Cluster::start_in(&[self.path(name).into()], &[])
     }
 
     /// The ids of the verified backups.
-    fn verified(&self) -> Vec<String> {
+    pub fn verified(&self) -> Vec<String> {
         let names = self.objects("backups").into_iter().map(|it| it.display().to_string());
         let id = |name: String| Some(name.strip_suffix(".verified")?.rsplit('/').next()?.into());
         names.filter_map(id).collect()
     }
 
     /// The files in a folder of the one cluster.
-    fn objects(&self, folder: &str) -> Vec<PathBuf> {
+    pub fn objects(&self, folder: &str) -> Vec<PathBuf> {
         let inside = |dir: &Path| std::fs::read_dir(dir).into_iter().flatten().flatten();
         let objects = inside(self.location.as_ref()).flat_map(|it| inside(&it.path().join(folder)));
         let mut objects = Vec::from_iter(objects.map(|object| object.path()));
@@ -101,7 +101,7 @@ impl Backups {
 }
 
 #[track_caller]
-fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
+pub fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     let begun = Instant::now();
     while !holds() {
         assert!(begun.elapsed() < Duration::from_secs(60), "waited in vain for {what}");
@@ -109,7 +109,7 @@ fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     }
 }
 
-fn metric(node: &Node, name: &str) -> Option<f64> {
+pub fn metric(node: &Node, name: &str) -> Option<f64> {
     let mut answer = ureq::get(url_at(node.port, "/metrics")).call().unwrap();
     jepsen::cluster::http::metric(
         &answer.body_mut().read_to_string().unwrap(),
@@ -123,12 +123,12 @@ fn await_archive(node: &Node) {
     eventually("the archive", || metric(node, "backup_archived_index") >= Some(applied));
 }
 
-fn warns(node: &Node, words: &str) -> bool {
+pub fn warns(node: &Node, words: &str) -> bool {
     node.get("/v1/cluster")["warnings"].to_string().contains(words)
 }
 
 /// Writes so many values of 100 kB that cannot be packed.
-fn fill(node: &Node, name: &str, count: usize) {
+pub fn fill(node: &Node, name: &str, count: usize) {
     let mut client = node.client().unwrap();
     for number in 0..count {
         let (key, mut value) = (format!("{name}{number}"), vec![0_u8; 100_000]);
@@ -138,7 +138,7 @@ fn fill(node: &Node, name: &str, count: usize) {
 }
 
 /// The log index and the digest of the state of a node.
-fn state(node: &Node) -> (String, String) {
+pub fn state(node: &Node) -> (String, String) {
     let view = node.get("/v1/digest");
     (view["index"].to_string(), view["replicas"][0]["digest"].as_str().unwrap().into())
 }

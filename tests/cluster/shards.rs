@@ -18,7 +18,7 @@ use crate::processes::{Cluster, Node, flat};
 use crate::requests::{Times, keys, requests};
 
 /// A key in each quarter of the slots, in their order.
-const QUARTERS: [&str; 4] = ["b", "c", "d", "a"];
+pub const QUARTERS: [&str; 4] = ["b", "c", "d", "a"];
 
 fn shards(node: &Node) -> Vec<Value> {
     node.get("/v1/shards")["shards"].as_array().unwrap().clone()
@@ -30,20 +30,20 @@ fn replicas_at(node: &Node, id: u64) -> usize {
 }
 
 /// Those that are on its disk.
-fn replicas_in(node: &Node) -> usize {
+pub fn replicas_in(node: &Node) -> usize {
     let files = std::fs::read_dir(node.dir().join("life-1")).unwrap();
     let names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
     names.filter(|name| name.starts_with("shard-") && name.contains('.')).count()
 }
 
 /// Until all vote in the system shard. [`Cluster::voters`] counts those of the weakest shard.
-fn await_votes(cluster: &Cluster) {
+pub fn await_votes(cluster: &Cluster) {
     let votes = |member: &&Value| member["role"] == "voter" || member["role"] == "leader";
     let voters = |status: Value| status["members"].as_array().unwrap().iter().filter(votes).count();
     cluster.wait_for("votes", |it| voters(it.nodes[0].get("/v1/cluster")) == it.nodes.len());
 }
 
-fn await_steady(cluster: &Cluster, count: usize) {
+pub fn await_steady(cluster: &Cluster, count: usize) {
     let is_steady = |view: Value| {
         view["is_steady"] == true && view["shards"].as_array().unwrap().len() == count
     };
@@ -66,7 +66,7 @@ fn say(client: &mut Client, line: &str) -> String {
 
 /// Lines of a request, an arrow, and how its reply begins.
 #[track_caller]
-fn play(client: &mut Client, script: &str) {
+pub fn play(client: &mut Client, script: &str) {
     for line in script.lines().map(str::trim).filter(|line| !line.is_empty()) {
         let (request, expected) = line.split_once(" → ").unwrap();
         let reply = say(client, request);
@@ -430,8 +430,4 @@ fn what_cannot_be_done_with_shards_is_refused() {
     node.expect(&["split", "--at", "7"], 0, &["0-6", "7-16383"]);
     node.expect(&["split", "--shards", "1"], 3, &["do not merge"]);
     assert!(node.say("PSYNC ? -1").contains("with shards"));
-
-    let backups = cluster.dir().join("backups");
-    let cluster = Cluster::start_with(1, &["--backup-location", backups.to_str().unwrap()]);
-    cluster.nodes[0].expect(&["split", "--shards", "2"], 3, &["backed up"]);
 }

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::{PAUSE, show};
 use crate::backup::{
-    BackupId, Check, Error, Location, Meter, Plan, Repository, Restored, Target, time_text,
+    BackupId, Check, Error, Location, Meter, Part, Plan, Repository, Restored, Target, time_text,
 };
 use crate::cli::import::size;
 use crate::cli::progress::bar;
@@ -113,20 +113,21 @@ impl Wanted {
         Ok((repository, plan))
     }
 
-    /// Carries a plan out, and shows how far it is. With `marks` the location is told whether the backup is sound.
+    /// Carries a plan out, and shows how far it is. Who only `verifies` tells the location whether the backup is sound,
+    /// and needs room for one shard at a time.
     async fn restore(
         &self,
         from: &Repository,
         plan: &Plan,
         seed: &Seed,
-        marks: bool,
+        verifies: bool,
     ) -> Result<String, Failure> {
         provide_store_files();
         let rate = self.bytes_per_s;
         let (meter, bar) = (Meter::new(move || rate), bar("the backup", 0));
         let restored = async {
-            let fetched = from.fetch(plan.backup, &seed.store_dir(), 0, &meter).await;
-            if marks && let Err(error) = from.note_check(plan.backup, &fetched).await {
+            let fetched = from.fetch(plan.backup, seed, !verifies, &meter).await;
+            if verifies && let Err(error) = from.note_check(plan.backup, &fetched).await {
                 bar.suspend(|| eprintln!("warning: the outcome is not noted: {error}"));
             }
             bar.set_message("the log");
@@ -138,16 +139,22 @@ impl Wanted {
                 tokio::time::sleep(PAUSE).await;
             }
         };
-        let Restored { index, time_ms, keys, digest } = tokio::select! {
+        let restored = tokio::select! {
             restored = restored => restored?,
             never = shown => never,
         };
+        Ok(format!("backup {} restores to {}\n", plan.backup, self.state_text(plan, &restored)))
+    }
+
+    fn state_text(&self, plan: &Plan, parts: &[Restored]) -> String {
+        let [Restored { time_ms, keys, digest }] = parts else {
+            let (shards, keys) = (parts.len() - 1, parts.iter().map(|it| it.keys).sum::<u64>());
+            let time = time_text(plan.backup.time_ms);
+            return format!("{shards} shards with all writes up to {time}: {keys} keys");
+        };
         let point =
             if self.before_flush { "just before the flush at log index" } else { "log index" };
-        let (backup, time) = (plan.backup, time_text(time_ms));
-        Ok(format!(
-            "backup {backup} restores to {point} {index}, of {time}: {keys} keys, digest {digest}\n"
-        ))
+        format!("{point} {}, of {}: {keys} keys, digest {digest}", plan.index, time_text(*time_ms))
     }
 }
 
@@ -201,6 +208,7 @@ struct Listed {
     id: String,
     time: String,
     index: u64,
+    shards: Option<u64>,
     bytes: Option<u64>,
     state: Check,
 }
@@ -223,29 +231,35 @@ impl Listing {
     async fn of(repository: &Repository) -> Result<Self, Error> {
         let mut backups = Vec::new();
         for backup in repository.backups().await? {
-            let (bytes, state) = match repository.bytes_of(backup.id).await {
+            let (parts, state) = match repository.parts(backup.id).await {
                 Err(Error::Damaged { .. }) => (None, Check::Damaged),
-                bytes => (Some(bytes?), backup.check),
+                parts => (Some(parts?), backup.check),
             };
+            let bytes = parts.as_deref().map(Part::bytes);
+            let shards =
+                parts.map(|it| it.iter().filter(|part| !part.slots.is_empty()).count() as u64);
             let BackupId { time_ms, index, .. } = backup.id;
             let (id, time) = (backup.id.to_string(), time_text(time_ms));
-            backups.push(Listed { id, time, index, bytes, state });
+            backups.push(Listed { id, time, index, shards, bytes, state });
         }
         let ranges = repository.restorable().await?.into_iter().map(|range| range.into_inner());
         Ok(Self { cluster: repository.cluster().into(), backups, restorable: ranges.collect() })
     }
 
     fn text(&self) -> String {
-        const COLUMNS: [(&str, Align); 5] = [
+        const COLUMNS: [(&str, Align); 6] = [
             ("BACKUP", Align::Left),
             ("TAKEN", Align::Left),
             ("INDEX", Align::Right),
+            ("SHARDS", Align::Right),
             ("SIZE", Align::Right),
             ("STATE", Align::Left),
         ];
         let row = |it: &Listed| {
             let (size, state) = (table::known(it.bytes, table::size), format!("{:?}", it.state));
-            vec![it.id.clone(), it.time.clone(), it.index.to_string(), size, state.to_lowercase()]
+            let (index, shards) =
+                (it.index.to_string(), table::known(it.shards, |it| it.to_string()));
+            vec![it.id.clone(), it.time.clone(), index, shards, size, state.to_lowercase()]
         };
         let table = table::print(&COLUMNS, self.backups.iter().map(row).collect());
         let range =
@@ -261,7 +275,7 @@ impl From<Error> for Failure {
         match error {
             Error::OutOfReach(_) | Error::Damaged { .. } => failure.help(
                 "`talus backup list` shows what there is; choose by --backup and --to-index. The \
-                 last ten seconds may not be archived yet",
+                 last ten seconds may not be archived yet, and nothing from the first split on is",
             ),
             _ => failure,
         }

@@ -1,35 +1,39 @@
-//! One backup at this node: take it, restore it to see that it does, prune the old ones.
+//! One backup, at the node that sees to it: take it, restore it to see that it does, prune the old ones.
+//!
+//! This node copies the system shard. That tells whether there are others, and each of those where the next begins: so every
+//! slot is met once, whatever splits meanwhile.
 //!
 //! Invariants
-//! * A node runs one job at a time, and leaves nothing of it on its disk.
-//! * A job gives way when the node's own disk runs out.
+//! * A node runs one job at a time.
+//! * Each part is taken behind a barrier of its own shard, which begins after the job has.
 
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
-use raft::{NodeId, Room};
+use futures::{StreamExt, TryStreamExt, stream};
+use raft::NodeId;
+use storage::SLOTS;
 
+use super::parts::{Worker, delegate};
 use crate::admin::{Code, Refusal};
-use crate::backup::{BackupId, Checkpoint, Error, Job, Meter, Phase, Repository, Task};
+use crate::backup::{BackupId, Draft, Job, Part, Phase, Result, Task};
 use crate::clock::wall_clock_ms;
-use crate::config::Disk;
-use crate::config::value::Bytes;
-use crate::server::{Replica, Server};
+use crate::node::orders::Order;
+use crate::server::Server;
+
+/// So many parts are asked for at a time. Each node works on one.
+const PARTS_MAX: usize = 16;
 
 /// Begins a job, which goes on by itself.
 pub(in crate::node) fn begin(server: &Arc<Server>, task: Task) -> Result<Job, Refusal> {
-    let (repository, replica) = (super::repository(server)?, server.replica.load_full());
-    let (node, live) = (replica.identity.node, server.config.clone());
-    let mut current = server.backups.job.lock();
+    let own = Worker::new(server)?;
+    let (node, mut current) = (own.system.identity.node, server.backups.job.lock());
     if current.as_ref().is_some_and(|(job, _)| job.is_running()) {
         return Err(busy(node));
     }
     let (begun_ms, phase) = (wall_clock_ms(), Phase::Writing);
     let job = Job { node, begun_ms, phase, bytes_done: 0, bytes_total: 0, outcome: None };
-    let meter = Arc::new(Meter::new(move || live.now().backup.bytes_per_s.0));
-    *current = Some((job.clone(), Arc::clone(&meter)));
-    tokio::spawn(Work { server: Arc::clone(server), replica, repository, meter }.run(task));
+    *current = Some((job.clone(), Arc::clone(&own.meter)));
+    tokio::spawn(Work { server: Arc::clone(server), own }.run(task));
     Ok(job)
 }
 
@@ -38,36 +42,15 @@ pub(super) fn busy(node: NodeId) -> Refusal {
         .help("ask again when that is done")
 }
 
-/// Removes what a job has on the disks, also one that was cut short with its process.
-pub(super) fn remove_scratch(server: &Server, replica: &Replica) {
-    for dir in [replica.backup_dir(), verify_dir(server, replica)] {
-        // What stays makes the next job fail, which says why.
-        let _ = std::fs::remove_dir_all(dir);
-    }
-}
-
-fn verify_dir(server: &Server, replica: &Replica) -> PathBuf {
-    let name = format!("talus-{}-{}", replica.identity.cluster(), replica.identity.node);
-    match server.config.now().backup.verify_dir.as_str() {
-        "" => replica.backup_dir(),
-        dir => Path::new(dir).join(name),
-    }
-}
-
 struct Work {
     server: Arc<Server>,
-    replica: Arc<Replica>,
-    repository: Repository,
-    meter: Arc<Meter>,
+    /// For the part of the system shard. Its meter counts the others, too.
+    own: Worker,
 }
 
 impl Work {
     async fn run(self, task: Task) {
-        let outcome = tokio::select! {
-            outcome = self.carry_out(task) => outcome,
-            () = self.out_of_room() => Err("a backup was given up: the disk is full".into()),
-        };
-        self.clean_up().await;
+        let outcome = self.carry_out(task).await;
         match &outcome {
             Ok(done) => tracing::info!("{done}"),
             Err(why) => tracing::warn!("{why}"),
@@ -80,54 +63,79 @@ impl Work {
     async fn carry_out(&self, task: Task) -> Result<String, String> {
         let (id, taken) = match task {
             Task::Create => {
-                let id =
-                    self.create().await.map_err(|why| format!("no backup was taken: {why}"))?;
-                let (written, index) = (self.meter.progress().0, id.index);
-                (id, format!("backup {id} of log index {index}, with {written} new bytes,"))
+                self.create().await.map_err(|why| format!("no backup was taken: {why}"))?
             }
             Task::Verify(id) => (id, format!("backup {id}")),
         };
-        self.clean_up().await;
         self.enter(Phase::Verifying, None);
-        self.verify(id).await.map_err(|why| format!("{taken} is not verified: {why}"))?;
-        let pruned = self.repository.prune(self.server.config.config().backup.keep as usize).await;
+        let (repository, verified) = (&self.own.repository, self.verify(id).await);
+        let verified = repository.note_check(id, &verified).await.and(verified);
+        verified.map_err(|why| format!("{taken} is not verified: {why}"))?;
+        let pruned = repository.prune(self.server.config.config().backup.keep as usize).await;
         pruned.map_err(|why| format!("{taken} is verified, but old ones stay: {why}"))?;
         Ok(format!("{taken} is verified"))
     }
 
-    async fn create(&self) -> Result<BackupId, Box<dyn std::error::Error + Send + Sync>> {
-        // It holds every write that was acknowledged before it was asked for.
-        self.replica.consensus.read_index().await?;
-        let (store, node) = (self.replica.current.load_full(), self.replica.identity.node);
-        let checkpoint = Checkpoint::take(store, node, &self.replica.backup_dir()).await?;
-        super::archiver::catch_up(&self.repository, &self.replica, checkpoint.index()).await?;
-        Ok(self.repository.create(checkpoint, &self.meter).await?)
+    /// The backup, and how it is told.
+    async fn create(&self) -> Result<(BackupId, String)> {
+        let Worker { system, repository, meter, .. } = &self.own;
+        let begin = async {
+            let checkpoint = self.own.checkpoint(system).await?;
+            super::archiver::catch_up(repository, system, checkpoint.index()).await?;
+            let draft = repository.draft(&checkpoint).await?;
+            Ok((draft, repository.write_part(draft, checkpoint, meter).await))
+        };
+        let (draft, first) = self.own.in_turn(begin).await?;
+        let parts = async { self.write_shards(draft, first?).await }.await;
+        let what = match &parts {
+            Ok(parts) if parts.len() > 1 => format!("{} shards", parts.len() - 1),
+            _ => format!("log index {}", draft.id.index),
+        };
+        let id = repository.finish(draft, parts).await?;
+        Ok((id, format!("backup {id} of {what}, with {} new bytes,", meter.progress().0)))
     }
 
-    async fn verify(&self, id: BackupId) -> Result<(), Error> {
-        let dir = verify_dir(&self.server, &self.replica);
-        let fetched = self.repository.fetch(id, &dir, self.spare_bytes(&dir), &self.meter).await;
-        self.repository.note_check(id, &fetched).await?;
-        fetched.map(drop)
-    }
-
-    /// What has to stay free so that the node does not take its disk for full.
-    fn spare_bytes(&self, dir: &Path) -> u64 {
-        let disk = dir.parent().and_then(Disk::of).map_or(0, |disk| disk.bytes);
-        let free_min = self.server.config.now().storage.disk_free_min.of(Bytes(disk)).0;
-        free_min + self.replica.current.load().stats().compaction_bytes()
-    }
-
-    async fn out_of_room(&self) {
-        while self.replica.consensus.room() != Room::Exhausted {
-            tokio::time::sleep(Duration::from_millis(250)).await;
+    /// All parts, given that of the system shard.
+    async fn write_shards(&self, draft: Draft, system: Part) -> Result<Vec<Part>> {
+        if system.slots.end == SLOTS {
+            return Ok(vec![system]);
         }
+        let shards = self.server.shards.load_full();
+        shards.learn(0);
+        let bounds = Vec::from_iter(shards.routes().iter().map(|it| it.first()).chain([SLOTS]));
+        let walks =
+            stream::iter(1..bounds.len()).map(|at| self.walk(draft, bounds[at - 1], bounds[at]));
+        let mut parts = walks.buffer_unordered(PARTS_MAX).try_concat().await?;
+        parts.sort_by_key(|part| part.slots.start);
+        parts.insert(0, system);
+        Ok(parts)
     }
 
-    async fn clean_up(&self) {
-        let (server, replica) = (Arc::clone(&self.server), Arc::clone(&self.replica));
-        // It fails only while the node stops.
-        let _ = tokio::task::spawn_blocking(move || remove_scratch(&server, &replica)).await;
+    /// The parts of a shard, and of those that have split off it before `end`.
+    async fn walk(&self, draft: Draft, mut first: u16, end: u16) -> Result<Vec<Part>> {
+        let mut parts = Vec::new();
+        while first < end {
+            let order = || Order::WritePart { draft, first };
+            let part: Part = delegate(&self.server, first, order).await?;
+            self.own.meter.count(part.bytes_written_by(draft.id));
+            first = part.slots.end;
+            parts.push(part);
+        }
+        Ok(parts)
+    }
+
+    async fn verify(&self, backup: BackupId) -> Result<()> {
+        let parts = self.own.repository.parts(backup).await?;
+        self.own.meter.begin(Part::bytes(&parts));
+        self.own.verify(backup, &parts[0]).await?;
+        let others = stream::iter(1..parts.len()).map(|at| self.verify_shard(backup, &parts[at]));
+        others.buffer_unordered(PARTS_MAX).try_collect().await
+    }
+
+    async fn verify_shard(&self, backup: BackupId, part: &Part) -> Result<()> {
+        let first = part.slots.start;
+        let verified = delegate(&self.server, first, || Order::VerifyPart { backup, first }).await;
+        verified.map(|()| self.own.meter.count(Part::bytes(std::slice::from_ref(part))))
     }
 
     fn enter(&self, phase: Phase, outcome: Option<String>) {

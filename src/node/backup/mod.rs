@@ -1,8 +1,8 @@
 //! Backups at a running node: who takes them, and when.
 //!
 //! Nothing of this is in the log. The location is the one place that says what there is, and what is due:
-//! every node looks there, the leader has a follower do what is due (`job`), and all see to it that the log is
-//! archived (`archiver`).
+//! every node looks there, the leader has a follower do what is due (`job`), that has each shard copied where it
+//! is (`parts`), and all see to it that the log is archived (`archiver`).
 //!
 //! Invariants
 //! * Location and key are settings of the node. No request can send data anywhere else.
@@ -10,6 +10,7 @@
 
 mod archiver;
 pub(super) mod job;
+pub(super) mod parts;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -44,7 +45,7 @@ pub(super) fn location(config: &Config) -> Result<Option<Location>, Failure> {
 
 /// Looks after backups for as long as the node runs.
 pub(super) fn start(server: &Arc<Server>, location: Option<Location>) {
-    job::remove_scratch(server, &server.replica.load());
+    parts::remove_scratch(server, &server.replica.load());
     let Some(location) = location else { return };
     server.backups.location.get_or_init(|| location.clone());
     tokio::spawn(archiver::run(Arc::clone(server), location.clone()));
@@ -140,7 +141,7 @@ pub(super) async fn view(server: &Server) -> Result<BackupView, Refusal> {
         location: location.to_string(),
         every_s: known.schedule.map(|schedule| schedule.every_s),
         verified_ms: known.verified_ms(),
-        archived_index: known.archived.map(|span| span.last),
+        archived_index: known.archived.filter(|_| !server.is_split()).map(|span| span.last),
     })
 }
 
@@ -157,7 +158,6 @@ pub(super) async fn set_schedule(server: &Server, interval: Interval) -> Result<
 fn own_location(server: &Server) -> Result<&Location, Refusal> {
     let replica = server.replica.load();
     super::backend::stay(&replica)?;
-    server.check_unsplit("a backup").map_err(orders::not_done)?;
     server.backups.location.get().ok_or_else(|| {
         let text = format!("node {} has no location for backups", replica.identity.node);
         Refusal::new(Code::Conflict, text).help("start all nodes with the same --backup-location")

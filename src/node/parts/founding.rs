@@ -1,17 +1,20 @@
 //! Clusters that begin with data: that of a seed, or of a node that leaves its cluster.
 //!
-//! The founder is the only member, and its log begins after the data: who joins is sent a snapshot.
+//! The founder is the only member, of every shard, and their logs begin after the data: who joins is sent a snapshot.
+//! The map is empty at first, as after the first split; the leaders fill it.
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use raft::{Node, NodeId};
-use storage::Store;
+use raft::{Node, NodeId, ShardId};
+use storage::{SLOTS, Shared, Store};
 
 use super::{Parts, founder, store_options};
 use crate::cli::{Failure, data_failure};
-use crate::identity::Life;
-use crate::keyspace::{self, level};
+use crate::identity::{DataError, Life, Roster, Seed};
+use crate::keyspace::shard::Common;
+use crate::keyspace::{self, Home, level};
 use crate::node::unattended;
 
 impl Parts {
@@ -23,13 +26,10 @@ impl Parts {
             return Err(Failure::new(why).help("start it without --join; the others join it"));
         }
         let mut identity = founder(&config);
-        let dir = self.data.prepare().map_err(data_failure)?;
-        let (node, shared) = (self.own_node(false), self.shared.clone());
-        let options = storage::Options { background: false, ..store_options(&config) };
+        let founder = self.prepare_founder(1).map_err(data_failure)?;
         let copied = tokio::task::spawn_blocking(move || {
-            let store = Store::open(&seed, &options, &shared).map_err(io::Error::other)?;
-            level::check(store.level())?;
-            copy_for_founder(&store, &dir, 1, node)?;
+            let store = founder.open(&seed)?;
+            founder.copy(&store, |first| founder.open(&Seed::shard_beside(&seed, first)))?;
             keyspace::last_incarnation(&store, 1)
         });
         let copied = copied.await.unwrap_or_else(|error| Err(error.into()));
@@ -39,19 +39,60 @@ impl Parts {
         identity.starts.count(incarnation);
         self.data.begin(identity).map_err(data_failure)
     }
+
+    /// Prepares the next life, in which this node founds a cluster under an id.
+    pub(super) fn prepare_founder(&self, id: NodeId) -> Result<Founder, DataError> {
+        let options = storage::Options { background: false, ..store_options(&self.live.config()) };
+        let (node, shared) = (self.own_node(false), self.shared.clone());
+        Ok(Founder { dir: self.data.prepare()?, id, node, options, shared })
+    }
 }
 
-/// Makes a copy of a store the first state of the life in `dir`, with one voter.
-pub(super) fn copy_for_founder(
-    store: &Store,
-    dir: &Path,
+/// The one voter of a new cluster.
+pub(super) struct Founder {
+    /// That of its first life.
+    dir: PathBuf,
     id: NodeId,
     node: Node,
-) -> io::Result<()> {
-    let (shard, target) = (dir.join("shard-0"), dir.join("shard-0").join("store-1"));
-    std::fs::create_dir_all(&shard)?;
-    store.checkpoint(&target).map_err(io::Error::other)?;
-    let record = raft::founding_record(store.applied(), id, node)?;
-    Store::rewrite_applied(&target, &record).map_err(io::Error::other)?;
-    raft::sync_dir(&shard)
+    options: storage::Options,
+    shared: Shared,
+}
+
+impl Founder {
+    /// Makes copies of stores its first state: of that of a system shard, and of those that `shard_at` has for the first
+    /// slots of the others.
+    pub fn copy(
+        &self,
+        system: &Store,
+        shard_at: impl Fn(u16) -> io::Result<Arc<Store>>,
+    ) -> io::Result<()> {
+        let index = system.applied().as_ref().map_or(Ok(0), raft::applied_index)?;
+        let common = Common::of(&system.view(0, 0), index).map_err(io::Error::other)?;
+        let copy = |store: &Store, dir: &Path| {
+            let home = Home::new(dir.into(), self.options.clone(), self.shared.clone());
+            let record = raft::founding_record(store.applied(), self.id, self.node.clone())?;
+            std::fs::create_dir_all(dir)?;
+            keyspace::founding::copy(store, &home, &common, record)
+        };
+        copy(system, &self.dir.join("shard-0"))?;
+        let (roster, mut next) = (Roster::open(&self.dir)?, system.slots().end);
+        while next < SLOTS {
+            let store = shard_at(next)?;
+            if store.slots().start != next || store.slots().is_empty() {
+                return Err(io::Error::other(format!("no shard begins at slot {next}")));
+            }
+            roster.bear(ShardId::from_slot(next), self.id, 0, |dir| copy(&store, dir))?;
+            next = store.slots().end;
+        }
+        Ok(())
+    }
+
+    /// The store in a directory of a seed.
+    fn open(&self, dir: &Path) -> io::Result<Arc<Store>> {
+        if !dir.join("CURRENT").exists() {
+            return Err(io::Error::other(format!("{}: missing", dir.display())));
+        }
+        let store = Store::open(dir, &self.options, &self.shared).map_err(io::Error::other)?;
+        level::check(store.level()).map(|()| store)
+    }
 }

@@ -59,7 +59,7 @@ impl Parts {
         let mut marks = old.marked().marks;
         marks.given_up.push(lost.to_string());
         self.close(&old).await;
-        self.replace(server, self.life_of_own(&old, marks).await).await;
+        self.replace(server, self.life_of_own(server.shards.load_full(), marks).await).await;
         Ok(())
     }
 }

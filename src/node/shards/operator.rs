@@ -208,11 +208,6 @@ pub fn check_splittable(server: &Server) -> Result<(), Refusal> {
         return Ok(());
     } else if level < SHARDS_LEVEL {
         ("a member runs a version that knows no shards", "upgrade all members")
-    } else if server.backups.location.get().is_some() {
-        (
-            "a cluster with shards cannot be backed up yet",
-            "to do without backups, start the nodes without backup.location",
-        )
     } else if view.has_backlog().unwrap_or(true) {
         ("a backlog is kept for replicas of Redis or for watchers", "end it with TALUS BACKLOG 0")
     } else if follow::is_on(&view).unwrap_or(true) {

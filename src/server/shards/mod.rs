@@ -29,7 +29,7 @@ use parking_lot::Mutex;
 use proto::node::v1 as wire;
 use raft::{NodeId, ShardId, SnapshotError};
 use resp::ReplyError;
-use storage::Stats;
+use storage::{Stats, Store};
 use tonic::transport::Channel;
 
 use super::{Observers, Replica};
@@ -167,6 +167,12 @@ impl Shards {
             .first_slot()
             .map_or_else(|| Arc::clone(&self.system_route), |it| self.route_of(it));
         route.replica().filter(|_| route.shard == shard)
+    }
+
+    /// The store here of the shard that begins at a slot, unless it has yet to get its data.
+    pub fn store_at(&self, first: u16) -> Option<Arc<Store>> {
+        let store = self.replica(ShardId::from_slot(first))?.current.load_full();
+        store.applied().is_some().then_some(store)
     }
 
     /// All replicas that run here, that of the system shard first.

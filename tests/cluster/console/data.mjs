@@ -147,7 +147,7 @@ async function theClusterIsSplit() {
   // The shell has left one more in another database.
   await see(`Keys${keys + 1}in 3 shards`);
   await open("Backups");
-  await see("cannot be backed up");
+  await see("only the backups can be restored");
 }
 
 await play(aMigration, everyTypeHasItsViewer, namesAreOnlyText, theShell, aUserHasItsRights, theClusterIsSplit);

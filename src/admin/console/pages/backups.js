@@ -5,7 +5,7 @@ import { meter } from "../charts.js";
 import { cli, isSplit } from "../cluster.js";
 import { confirm } from "../dialogs.js";
 import { bytes, capital, count, descending, moment, seconds } from "../format.js";
-import { badge, button, card, empty, note, table, terminal, tiles, when } from "../widgets.js";
+import { badge, button, card, note, table, terminal, tiles, when } from "../widgets.js";
 
 const backup = polled("backup", 4900);
 const jobs = polled("backup/jobs", 1900);
@@ -64,7 +64,9 @@ const page = (state) => [
       state.verified_ms && moment(state.verified_ms),
     ],
     ["Schedule", state.every_s ? `Every ${seconds(state.every_s)}` : "None", state.location],
-    ["Log archived up to", count(state.archived_index), "any moment until then can be restored"],
+    isSplit()
+      ? ["Log archived up to", "None", "with shards only the backups can be restored"]
+      : ["Log archived up to", count(state.archived_index), "any moment until then can be restored"],
   ),
   card(
     "The last job of each node",
@@ -89,7 +91,6 @@ const unset = ({ message, help }) =>
   );
 
 function view() {
-  if (isSplit()) return card("No backups", null, empty("A cluster with shards cannot be backed up yet."));
   return !backup.value && backup.error?.code === "conflict" ? unset(backup.error) : when(backup, page);
 }
 
