@@ -5,18 +5,22 @@
 //! a quorum among themselves. So every node asks the members that it misses how they are, from its start
 //! on; who hears that its cluster was given up takes part no more, and tells the same to whoever asks it.
 //!
+//! With shards that survivor needs a replica of each: nothing is fetched from others.
+//!
 //! What no node can prevent: old voters that reach each other, and nobody who knows, serve the old data.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
-use raft::{NodeId, Status};
+use futures::future::{join_all, try_join_all};
+use raft::{NodeId, ShardId, Status};
+use storage::SLOTS;
 
 use super::backend::{ask_member, facts, stay};
 use super::{events, orders};
 use crate::admin::{ClusterFacts, Code, Done, Refusal};
-use crate::server::{Barred, Replica, Request, Server};
+use crate::server::shards::Route;
+use crate::server::{Barred, Replica, Request, Server, Shards};
 
 /// Between two rounds of asking.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -25,13 +29,14 @@ const REPLAY_MAX: Duration = Duration::from_secs(30);
 
 /// Recovers the cluster from this node if that is `confirmed`. Either way it says what is given up.
 pub(super) async fn recover(server: &Arc<Server>, confirmed: bool) -> Result<Done, Refusal> {
-    let replica = server.replica.load_full();
-    stay(&replica)?;
-    await_replay(&replica).await?;
-    server.check_unsplit("a recovery").map_err(orders::not_done)?;
+    let shards = server.shards.load_full();
+    let replica = &shards.system;
+    stay(replica)?;
+    try_join_all(shards.replicas().into_iter().map(await_replay)).await?;
     let (facts, status) = (facts(server).await, replica.consensus.status());
-    check(&facts, &status)?;
-    let (node, losses) = (status.node, losses(&facts, &status));
+    check(&facts, &status, server.is_split())?;
+    let writes = if server.is_split() { lost_in_shards(&shards)? } else { lost_in_log(&status) };
+    let (node, losses) = (status.node, losses(&facts, &status, &writes));
     if !confirmed {
         let text = format!("node {node} would go on as a new cluster, and give up{losses}");
         let help = "start the missing voters if that is at all possible; if not, see to it that they \
@@ -46,7 +51,7 @@ pub(super) async fn recover(server: &Arc<Server>, confirmed: bool) -> Result<Don
     Ok(Done { message, id: Some(node), index: Some(status.applied) })
 }
 
-async fn await_replay(replica: &Replica) -> Result<(), Refusal> {
+async fn await_replay(replica: Arc<Replica>) -> Result<(), Refusal> {
     let (status, mut applied) = (replica.consensus.status(), replica.consensus.watch_applied());
     let replayed = applied.wait_for(|applied| *applied >= status.committed.min(status.last_log));
     let late =
@@ -55,7 +60,7 @@ async fn await_replay(replica: &Replica) -> Result<(), Refusal> {
 }
 
 /// Whether this is needed, and this node the one to do it.
-fn check(facts: &ClusterFacts, status: &Status) -> Result<(), Refusal> {
+fn check(facts: &ClusterFacts, status: &Status, is_split: bool) -> Result<(), Refusal> {
     let refuse = |text: String, help: &str| Err(Refusal::new(Code::Conflict, text).help(help));
     let quorum = facts.quorum(|member| member.state.takes_part());
     if quorum.holds() {
@@ -67,7 +72,8 @@ fn check(facts: &ClusterFacts, status: &Status) -> Result<(), Refusal> {
     }
     let there = facts.members.iter().filter(|it| it.id != status.node && it.state.takes_part());
     match there.max_by_key(|member| member.applied) {
-        Some(best) if best.applied > Some(status.applied) => {
+        // The log of a system shard that has split says nothing of the data.
+        Some(best) if !is_split && best.applied > Some(status.applied) => {
             let text = format!("node {} at {} has more of the data", best.id, best.resp);
             refuse(text, "ask that one")
         }
@@ -75,14 +81,49 @@ fn check(facts: &ClusterFacts, status: &Status) -> Result<(), Refusal> {
     }
 }
 
-/// A line for each.
-fn losses(facts: &ClusterFacts, status: &Status) -> String {
-    let others = facts.members.iter().filter(|member| member.id != status.node);
-    let others: Vec<_> = others.map(|it| format!("node {} at {}", it.id, it.resp)).collect();
+fn lost_in_log(status: &Status) -> String {
     let (applied, unsure) = (status.applied, status.last_log.saturating_sub(status.applied));
     format!(
-        "\n - every write after log index {applied}, even if it was acknowledged: {unsure} entries in \
-         its own log, and whatever only the others have; those indexes will be used again\
+        "every write after log index {applied}, even if it was acknowledged: {unsure} entries in its own log, \
+         and whatever only the others have; those indexes will be used again"
+    )
+}
+
+/// The same with shards, if each slot is here.
+fn lost_in_shards(shards: &Shards) -> Result<String, Refusal> {
+    let (mut kept, mut next) = (Vec::new(), shards.system.current.load().slots().end);
+    while next < SLOTS {
+        let store = shards.store_at(next).ok_or_else(|| {
+            let text = format!("this node has no replica of the shard from slot {next}");
+            Refusal::new(Code::Conflict, text)
+                .help("ask one that has all shards; if there is none, restore a backup")
+        })?;
+        kept.push(ShardId::from_slot(next));
+        next = store.slots().end;
+    }
+    let unsure = |replica: &Arc<Replica>| {
+        replica.consensus.glance(|it| it.last_log.saturating_sub(it.applied))
+    };
+    let unsure: u64 = shards.replicas().iter().map(unsure).sum();
+    // After a crash a parent may not know any more that its split was committed. It has the slots again.
+    let is_dropped =
+        |route: &&Arc<Route>| route.replica().is_some() && !kept.contains(&route.shard);
+    let line = |route: &Arc<Route>| {
+        format!("\n - all writes to the shard from slot {} since it has split off", route.first())
+    };
+    let dropped: String = shards.routes().iter().filter(is_dropped).map(line).collect();
+    Ok(format!(
+        "in each shard every write that this node has not applied, even if it was acknowledged: {unsure} entries \
+         in its own logs, and whatever only the others have; those indexes will be used again{dropped}"
+    ))
+}
+
+/// A line for each.
+fn losses(facts: &ClusterFacts, status: &Status, writes: &str) -> String {
+    let others = facts.members.iter().filter(|member| member.id != status.node);
+    let others: Vec<_> = others.map(|it| format!("node {} at {}", it.id, it.resp)).collect();
+    format!(
+        "\n - {writes}\
          \n - {}: each can come back only with --join and an empty --data-dir\
          \n - the promise of one history: lost voters that come back, and reach each other but not this \
          node, serve the old data",

@@ -3,6 +3,7 @@
 use resp::Reply;
 
 use crate::processes::{Cluster, Node};
+use crate::shards::{await_steady, replicas_in, with_a_bystander};
 
 fn is_given_up(node: &Node) -> bool {
     matches!(node.ask(&["GET", "k"]), Reply::Error(it) if it.to_string().contains("was given up"))
@@ -40,4 +41,34 @@ fn a_survivor_goes_on_and_the_lost_do_not_come_back_as_a_second_cluster() {
     cluster.wait_for("two voters", |c| c.voters() == 2);
     assert_eq!(anew.ask(&["GET", "k"]), Reply::bulk("new"));
     assert_eq!(anew.get("/v1/cluster")["recovered_from"], old);
+}
+
+#[test]
+fn a_survivor_goes_on_with_all_shards() {
+    let mut cluster = Cluster::start(3);
+    cluster.nodes[0].expect(&["split", "--shards", "2"], 0, &[]);
+    assert_eq!(cluster.nodes[1].say("MSET a 1 b 2"), "OK");
+    assert_eq!(cluster.nodes[2].say("MGET a b"), "1 2");
+    let mut lost = Vec::from_iter(cluster.nodes.drain(..2));
+    lost.iter_mut().for_each(Node::kill);
+    cluster.nodes[0].expect(&["recover"], 3, &["in each shard", "--unsafe"]);
+    cluster.nodes[0].expect(&["recover", "--unsafe"], 0, &["has given up"]);
+    assert_eq!(cluster.nodes[0].say("INCR a"), "2");
+
+    cluster.nodes[0].kill();
+    cluster.nodes[0].restart();
+    lost[0].restart();
+    cluster.join(&[]);
+    cluster.wait_for("replicas", |it| replicas_in(&it.nodes[1]) == 2);
+    await_steady(&cluster, 2);
+    assert_eq!(cluster.nodes[1].say("INCR b"), "3");
+    assert_eq!(cluster.nodes[1].say("MGET a b"), "2 3");
+    cluster.wait_for("the lost to hear of it", |_| is_given_up(&lost[0]));
+}
+
+#[test]
+fn a_survivor_that_lacks_a_shard_does_not_go_on() {
+    let mut cluster = with_a_bystander();
+    cluster.nodes[0].kill();
+    cluster.nodes[1].expect(&["recover", "--unsafe"], 3, &["no replica of the shard from slot 0"]);
 }

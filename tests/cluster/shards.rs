@@ -51,7 +51,7 @@ pub fn await_steady(cluster: &Cluster, count: usize) {
 }
 
 /// Four shards, all at the first node: the second has to ask it for everything.
-fn with_a_bystander() -> Cluster {
+pub fn with_a_bystander() -> Cluster {
     let mut cluster = Cluster::start_with(1, &["--shards", "4", "--set", "shards.voters=1"]);
     await_steady(&cluster, 4);
     cluster.join(&["--set", "shards.voters=1"]);
