@@ -66,7 +66,8 @@ pub struct Form {
     target: Option<String>,
 }
 
-/// All data at one log index, which the header `Talus-Log-Index` tells. It needs the right to SYNC.
+/// All data at one log index, which the header `Talus-Log-Index` tells; with shards at one of each, and without it.
+/// It needs the right to SYNC.
 #[utoipa::path(get, path = "/v1/export", params(Form), responses(
     (status = 200, content_type = "application/octet-stream"),
     (status = 400, body = Refusal),
@@ -85,11 +86,9 @@ pub async fn export(
     })?;
     let place = places.take()?;
     let export = backend.export(reader, format).await?;
-    let headers = [
-        (header::CONTENT_TYPE.as_str(), "application/octet-stream".into()),
-        (LOG_INDEX, export.index.to_string()),
-    ];
-    Ok((headers, Body::from_stream(holding(place, export.pieces))).into_response())
+    let kind = [(header::CONTENT_TYPE, "application/octet-stream")];
+    let index = export.index.map(|index| [(LOG_INDEX, index.to_string())]);
+    Ok((kind, index, Body::from_stream(holding(place, export.pieces))).into_response())
 }
 
 /// The changes after a cursor, as events `changes` and `bookmark` until one is `error`. It needs the right to

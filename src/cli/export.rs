@@ -39,7 +39,9 @@ impl Export {
             let to = self.file.as_ref().map(|file| format!(" to {}", file.display()));
             Failure::new(format!("the export{} has failed: {error}", to.unwrap_or_default()))
         })?;
-        eprintln!("exported {} at log index {index}", HumanBytes(bytes));
+        let state =
+            if index.is_empty() { "of all shards".into() } else { format!("at log index {index}") };
+        eprintln!("exported {} {state}", HumanBytes(bytes));
         Ok(())
     }
 }

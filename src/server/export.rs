@@ -1,6 +1,9 @@
 //! All data at one log index, from a snapshot: for `talus export`, and as the RDB file of SAVE and BGSAVE.
 //!
+//! With shards only `talus export` is served, from a snapshot of each, by a node that has them all.
+//!
 //! Invariants
+//! * An export has each slot once.
 //! * Nobody waits for an export, and it is made no faster than it is taken.
 //! * One that is not whole does not look so: its stream ends with an error, its file never gets its name.
 
@@ -14,23 +17,23 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt};
 use resp::ReplyError;
-use storage::View;
+use storage::{SLOTS, View};
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::Server;
 use super::consistency::applied_index;
 use super::long::Turn;
-use super::long_reads::{Outlet, PIECES_WAITING_MAX, on_snapshot};
+use super::long_reads::{Outlet, PIECES_WAITING_MAX, on_snapshot, on_snapshots};
 use super::reads::{barrier, refusal};
+use super::{Replica, Server, Shards};
 use crate::commands::export::{Format, Sink, Target};
 use crate::config::Consistency;
 use crate::session::Gatekeeper;
 
 /// An export that has begun.
 pub struct Export {
-    /// Of which log index it is.
-    pub index: u64,
+    /// Of which log index it is; of none with shards.
+    pub index: Option<u64>,
     /// Its bytes.
     pub pieces: BoxStream<'static, io::Result<Bytes>>,
 }
@@ -38,20 +41,25 @@ pub struct Export {
 /// Begins an export that has every write which was acknowledged before.
 ///
 /// # Errors
-/// When there is no leader with a quorum.
+/// When there is no leader with a quorum, or a shard has no replica here.
 pub async fn export(server: &Arc<Server>, format: Format) -> Result<Export, ReplyError> {
-    let (server, replica) = (Arc::clone(server), server.replica.load_full());
-    barrier(&replica).await?;
-    server.check_unsplit("an export")?;
+    let server = Arc::clone(server);
+    let replicas = latest_replicas(&server.shards.load_full()).await?;
     let ((begin, begun), (pieces, made)) = (oneshot::channel(), mpsc::channel(PIECES_WAITING_MAX));
-    let give = move |view: &mut View<'_>, turn: &mut Turn| {
+    let give = move |views: &mut [View<'_>], turn: &mut Turn| {
+        let follows = |end, view: &View<'_>| (view.slots().start == end).then(|| view.slots().end);
+        if views.iter().try_fold(0, follows) != Some(SLOTS) {
+            return Err(ReplyError::ClusterDown("a shard has just split".into()));
+        }
+        let index = (views.len() == 1).then(|| applied_index(views[0].applied()));
         // If nobody listens, nobody takes the first piece either.
-        let _ = begin.send(applied_index(view.applied()));
+        let _ = begin.send(index);
         let mut outlet = Outlet::new(pieces, turn);
-        write(view, format, &mut |piece| outlet.send(piece))
+        format.write(views, index, &mut |piece| outlet.send(piece)).map_err(refusal)
     };
     let task = tokio::spawn(async move {
-        on_snapshot(&server, &replica, Consistency::Linearizable, "export", give).await
+        let replicas = Vec::from_iter(replicas.iter().map(Arc::as_ref));
+        on_snapshots(&server, &replicas, Consistency::Linearizable, "export", give).await
     });
     let interrupted = || ReplyError::Raw("ERR the export was interrupted".into());
     let ended = async move { task.await.unwrap_or_else(|_| Err(interrupted())) };
@@ -62,12 +70,25 @@ pub async fn export(server: &Arc<Server>, format: Format) -> Result<Export, Repl
     Ok(Export { index, pieces: pieces.boxed() })
 }
 
+/// Those of all shards, each behind a barrier.
+async fn latest_replicas(shards: &Shards) -> Result<Vec<Arc<Replica>>, ReplyError> {
+    barrier(&shards.system).await?;
+    let mut replicas = vec![Arc::clone(&shards.system)];
+    while let Some(next @ ..SLOTS) = replicas.last().map(|it| it.current.load().slots().end) {
+        shards.learn(next);
+        replicas.push(shards.latest_here(next).await?);
+    }
+    Ok(replicas)
+}
+
 /// Writes the state of a snapshot.
 pub(super) fn write(view: &View<'_>, format: Format, sink: Sink<'_>) -> Result<(), ReplyError> {
     if view.is_split() {
-        return Err(crate::commands::needs_one_shard("an export"));
+        return Err(crate::commands::needs_one_shard("an export other than by `talus export`"));
     }
-    format.write(view, applied_index(view.applied()), sink).map_err(refusal)
+    format
+        .write(std::slice::from_ref(view), Some(applied_index(view.applied())), sink)
+        .map_err(refusal)
 }
 
 /// Writes what this node has to `storage.rdb_file`, if that is set.

@@ -105,7 +105,41 @@ pub async fn on_snapshot<T: Send + 'static>(
     what: &str,
     read: impl FnOnce(&mut View<'_>, &mut Turn) -> Result<T, ReplyError> + Send + 'static,
 ) -> Result<T, ReplyError> {
+    let read = |views: &mut [View<'_>], turn: &mut Turn| read(&mut views[0], turn);
+    on_snapshots(server, &[replica], consistency, what, read).await
+}
+
+/// The same from one of each of several replicas.
+pub(super) async fn on_snapshots<T: Send + 'static>(
+    server: &Arc<Server>,
+    replicas: &[&Replica],
+    consistency: Consistency,
+    what: &str,
+    read: impl FnOnce(&mut [View<'_>], &mut Turn) -> Result<T, ReplyError> + Send + 'static,
+) -> Result<T, ReplyError> {
     server.telemetry.counters.long_reads.increment();
+    let mut stores = Vec::with_capacity(replicas.len());
+    for replica in replicas {
+        stores.push(ready_store(replica, consistency).await?);
+    }
+    let budget = server.config.config().limits.request_steps_max;
+    let work = move |turn: &mut Turn| {
+        let snapshots = stores.iter().map(|(store, clock)| {
+            (store.snapshot().unwrap_or_else(|fault| crate::fault::fatal(&fault)), *clock)
+        });
+        let snapshots = Vec::from_iter(snapshots);
+        let mut views = Vec::from_iter(snapshots.iter().map(|(it, clock)| it.view(0, *clock)));
+        views.iter().for_each(|view| view.steps().set_read_budget(budget));
+        read(&mut views, turn)
+    };
+    server.long.run(format!("reading for {}", what.to_uppercase()), work).await
+}
+
+/// The store of a replica, when a snapshot of it has all that is committed; and the clock of its reader.
+async fn ready_store(
+    replica: &Replica,
+    consistency: Consistency,
+) -> Result<(Arc<Store>, u64), ReplyError> {
     let store = replica.current.load_full();
     // What time keys have left is counted from here. If time is pushed, no key is due by it when they are read.
     let clock = replica.packer.now_ms();
@@ -116,14 +150,7 @@ pub async fn on_snapshot<T: Send + 'static>(
     }
     let drained = drain(Arc::clone(&store)).await;
     drained.unwrap_or_else(|fault| crate::fault::fatal(&fault));
-    let budget = server.config.config().limits.request_steps_max;
-    let work = move |turn: &mut Turn| {
-        let snapshot = store.snapshot().unwrap_or_else(|fault| crate::fault::fatal(&fault));
-        let mut view = snapshot.view(0, clock);
-        view.steps().set_read_budget(budget);
-        read(&mut view, turn)
-    };
-    server.long.run(format!("reading for {}", what.to_uppercase()), work).await
+    Ok((store, clock))
 }
 
 /// By a thread as important as any other: commits wait for moments of a drain.

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use crate::processes::{Cluster, Node, url_at};
 use crate::redis_server::{Flavor, RedisServer};
+use crate::shards::with_a_bystander;
 
 fn try_export(node: &Node, args: &[&str], file: &Path) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_talus"));
@@ -114,6 +115,27 @@ fn a_file_has_the_lowest_version_that_holds_the_data() {
     assert!(fs::read(&file).unwrap().windows(named.len()).any(|part| part == named));
     assert_eq!(magic(&export(&cluster, &["rdb", "--target", "valkey"])), "VALKEY080");
     assert_loaded(Flavor::Valkey, &file, node);
+}
+
+#[test]
+fn a_node_that_has_all_shards_exports_them_as_one() {
+    let (mut cluster, model) = (with_a_bystander(), Cluster::start(1));
+    for node in [&cluster.nodes[0], &model.nodes[0]] {
+        say_all(node, &["MSET a 1 b 2 c 3 d 4", "COPY a a DB 9", "COPY b b DB 9", "XADD s 1 f v"]);
+    }
+    let refused = try_export(&cluster.nodes[1], &["rdb"], &cluster.dir().join("none"));
+    assert!(
+        String::from_utf8_lossy(&refused.stderr).contains("no replica at this node"),
+        "{refused:?}"
+    );
+    cluster.nodes.swap(0, 1);
+    for format in ["json", "resp"] {
+        let [found, wanted] = [&cluster, &model].map(|it| fs::read(export(it, &[format])).unwrap());
+        assert_eq!(String::from_utf8_lossy(&found), String::from_utf8_lossy(&wanted));
+    }
+    let file = export(&cluster, &["rdb"]);
+    assert_eq!(magic(&file), "REDIS0010");
+    assert_loaded(Flavor::Redis, &file, &model.nodes[0]);
 }
 
 #[test]

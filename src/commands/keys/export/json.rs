@@ -23,12 +23,12 @@ fn in_base64(bytes: &[u8]) -> Value {
     json!({ "base64": BASE64_STANDARD.encode(bytes) })
 }
 
-pub(super) fn write(view: &View<'_>, output: &mut Output<'_>) -> Result<()> {
+pub(super) fn write(views: &[View<'_>], output: &mut Output<'_>) -> Result<()> {
     for_each_key(
-        view,
+        views,
         output,
         |_, _| (),
-        |key, header, output| {
+        |view, key, header, output| {
             let (db, name, kind) = (view.db(), json_of(key), header.kind.name());
             let deadline = json!(header.deadline);
             let head = format!(

@@ -1,4 +1,4 @@
-//! All data of one state, in a form that others read. It is handed on piece by piece, so it may be larger than memory.
+//! All data, in a form that others read. It is handed on piece by piece, so it may be larger than memory.
 
 mod json;
 mod requests;
@@ -40,37 +40,43 @@ impl Format {
         }
     }
 
-    /// Writes all databases of a state, which is that at a log index, unless the sink breaks before.
+    /// Writes all databases of the states of all shards, unless the sink breaks before. The first is that of the system
+    /// shard; if there is no other, it is that at a log index.
     ///
     /// # Errors
     /// A fault of the store.
-    pub fn write(self, view: &View<'_>, index: u64, sink: Sink<'_>) -> Result<()> {
+    pub fn write(self, views: &[View<'_>], index: Option<u64>, sink: Sink<'_>) -> Result<()> {
         match self {
-            Self::Rdb(target) => rdb::save(view, index, target, sink),
-            Self::Json => Output::stream(sink, |output| json::write(view, output)),
-            Self::Resp => Output::stream(sink, |output| requests::write(view, output)),
+            Self::Rdb(target) => rdb::save(views, index, target, sink),
+            Self::Json => Output::stream(sink, |output| json::write(views, output)),
+            Self::Resp => Output::stream(sink, |output| requests::write(views, output)),
         }
     }
 }
 
-/// Lets `begin` write before each database that has keys, and `write` each key, while the view is in its database.
+/// What all shards count of something in a database. Too much where a split is not settled.
+pub(super) fn count(views: &[View<'_>], db: u32, of: impl Fn(&View<'_>) -> u64) -> u64 {
+    views.iter().map(|view| view.in_database(db, || of(view))).sum()
+}
+
+/// Lets `begin` write before each database that has keys, and `write` each key, while its view is in its database.
 pub(super) fn for_each_key(
-    view: &View<'_>,
+    views: &[View<'_>],
     output: &mut Output<'_>,
-    begin: fn(&View<'_>, &mut Output<'_>),
-    write: impl Fn(&[u8], &Header, &mut Output<'_>) -> Result<()>,
+    begin: impl Fn(u32, &mut Output<'_>),
+    write: impl Fn(&View<'_>, &[u8], &Header, &mut Output<'_>) -> Result<()>,
 ) -> Result<()> {
-    let mut write_database = || {
-        if view.key_count() == 0 {
-            return Ok(());
-        }
-        begin(view, output);
+    let write_keys = |view: &View<'_>, output: &mut Output<'_>| {
         let mut written = Ok(());
         view.for_each_key(|key, header| {
-            written = write(key, header, output);
+            written = write(view, key, header, output);
             if written.is_ok() { output.flow() } else { ControlFlow::Break(()) }
         })?;
         written
     };
-    (0..DATABASES).try_for_each(|db| view.in_database(db, &mut write_database))
+    for db in (0..DATABASES).filter(|db| count(views, *db, |view| view.key_count()) > 0) {
+        begin(db, output);
+        views.iter().try_for_each(|view| view.in_database(db, || write_keys(view, output)))?;
+    }
+    Ok(())
 }

@@ -39,13 +39,13 @@ impl Requests for Output<'_> {
 }
 
 /// Writes all data. Each key takes the place of what is there under its name.
-pub(super) fn write(view: &View<'_>, output: &mut Output<'_>) -> Result<()> {
-    for source in scripting::library_sources(view)? {
+pub(super) fn write(views: &[View<'_>], output: &mut Output<'_>) -> Result<()> {
+    for source in scripting::library_sources(&views[0])? {
         output.add(&[b"FUNCTION", b"LOAD", b"REPLACE", &source]);
     }
-    let select: fn(&View<'_>, &mut Output<'_>) =
-        |view, output| output.add(&[b"SELECT", view.db().to_string().as_bytes()]);
-    for_each_key(view, output, select, |key, header, output| match header.kind {
+    let select =
+        |db: u32, output: &mut Output<'_>| output.add(&[b"SELECT", db.to_string().as_bytes()]);
+    for_each_key(views, output, select, |view, key, header, output| match header.kind {
         Kind::String if header.size <= STRING_BYTES_MAX => rebuild(view, key, header, output),
         Kind::String | Kind::Stream => restore_in_pieces(view, key, header, output),
         _ => {

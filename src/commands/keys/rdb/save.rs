@@ -16,7 +16,7 @@ use storage::{Header, Kind, View};
 use super::output::{VERSION, VERSION_WITH_FIELD_DEADLINES, VERSION_WITH_STREAMS};
 use super::value::Source;
 use super::{HASH_2, HASH_METADATA, LIBRARY, Output, STRING, Sink, VERSION_MAX};
-use crate::commands::keys::export::for_each_key;
+use crate::commands::keys::export::{count, for_each_key};
 use crate::commands::{DATABASES, Result, scripting};
 
 const FACT: u8 = 250;
@@ -35,13 +35,14 @@ pub enum Target {
     Valkey,
 }
 
-/// Writes the file of a state, which is that at a log index.
-pub fn save(view: &View<'_>, index: u64, target: Target, sink: Sink<'_>) -> Result<()> {
-    let libraries = scripting::library_sources(view)?;
+/// Writes the file of some states, as [`Format::write`](crate::commands::export::Format::write) takes them.
+pub fn save(views: &[View<'_>], index: Option<u64>, target: Target, sink: Sink<'_>) -> Result<()> {
+    let libraries = scripting::library_sources(&views[0])?;
     Output::stream_with_checksum(sink, |output| {
-        output.raw(magic(view, !libraries.is_empty(), target).as_bytes());
-        let (time, index) = ((view.now() / 1000).to_string(), index.to_string());
-        for fact in [["redis-ver", REDIS_VERSION], ["ctime", &time], ["talus-log-index", &index]] {
+        output.raw(magic(views, !libraries.is_empty(), target).as_bytes());
+        let (time, index) = ((views[0].now() / 1000).to_string(), index.map(|it| it.to_string()));
+        let index = index.as_deref().map(|index| ["talus-log-index", index]);
+        for fact in [["redis-ver", REDIS_VERSION], ["ctime", &time]].into_iter().chain(index) {
             output.raw(&[FACT]);
             fact.iter().for_each(|word| output.string(word.as_bytes()));
         }
@@ -49,32 +50,32 @@ pub fn save(view: &View<'_>, index: u64, target: Target, sink: Sink<'_>) -> Resu
             output.raw(&[LIBRARY]);
             output.string(source);
         }
-        let write = |key: &[u8], header: &Header, output: &mut Output<'_>| {
+        let begin = |db, output: &mut Output<'_>| begin_database(views, db, output);
+        for_each_key(views, output, begin, |view, key, header, output| {
             write_key(view, key, header, target, output)
-        };
-        for_each_key(view, output, begin_database, write)?;
+        })?;
         output.raw(&[END]);
         Ok(())
     })
 }
 
-fn magic(view: &View<'_>, has_libraries: bool, target: Target) -> String {
-    let has = |count: &dyn Fn() -> u64| (0..DATABASES).any(|db| view.in_database(db, count) > 0);
-    let version = match (has(&|| view.field_deadline_count()), target) {
+fn magic(views: &[View<'_>], has_libraries: bool, target: Target) -> String {
+    let has = |of: fn(&View<'_>) -> u64| (0..DATABASES).any(|db| count(views, db, of) > 0);
+    let version = match (has(|view| view.field_deadline_count()), target) {
         (true, Target::Valkey) => return format!("VALKEY{VERSION_MAX:03}"),
         (true, Target::Redis) => VERSION_WITH_FIELD_DEADLINES,
-        _ if has_libraries || has(&|| view.count_of(Kind::Stream)) => VERSION_WITH_STREAMS,
+        _ if has_libraries || has(|view| view.count_of(Kind::Stream)) => VERSION_WITH_STREAMS,
         _ => VERSION,
     };
     format!("REDIS{version:04}")
 }
 
-fn begin_database(view: &View<'_>, output: &mut Output<'_>) {
+fn begin_database(views: &[View<'_>], db: u32, output: &mut Output<'_>) {
     output.raw(&[DATABASE]);
-    output.length(view.db().into());
+    output.length(db.into());
     output.raw(&[SIZES]);
-    output.length(view.key_count());
-    output.length(view.deadline_count());
+    output.length(count(views, db, |view| view.key_count()));
+    output.length(count(views, db, |view| view.deadline_count()));
 }
 
 fn write_key(
