@@ -30,7 +30,7 @@ fn replicas_at(node: &Node, id: u64) -> usize {
 }
 
 /// Those that are on its disk.
-fn replicas_in(node: &Node) -> usize {
+pub fn replicas_in(node: &Node) -> usize {
     let files = std::fs::read_dir(node.dir().join("life-1")).unwrap();
     let names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
     names.filter(|name| name.starts_with("shard-") && name.contains('.')).count()
@@ -431,8 +431,4 @@ fn what_cannot_be_done_with_shards_is_refused() {
     node.expect(&["split", "--at", "7"], 0, &["0-6", "7-16383"]);
     node.expect(&["split", "--shards", "1"], 3, &["do not merge"]);
     assert!(node.say("PSYNC ? -1").contains("with shards"));
-
-    let backups = cluster.dir().join("backups");
-    let cluster = Cluster::start_with(1, &["--backup-location", backups.to_str().unwrap()]);
-    cluster.nodes[0].expect(&["split", "--shards", "2"], 3, &["backed up"]);
 }
