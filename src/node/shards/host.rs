@@ -24,7 +24,7 @@ use crate::keyspace::{Home, Keyspace};
 use crate::node::parts::{Packers, store_options};
 use crate::server::shards::map::Row;
 use crate::server::shards::{Jobs, Route};
-use crate::server::{Replica, Shards};
+use crate::server::{Allocator, Replica, Shards};
 
 /// How long consensus may take to come to rest.
 const CLOSE_MAX: Duration = Duration::from_secs(10);
@@ -143,8 +143,9 @@ impl Host {
     async fn open(&self, shard: ShardId, Listed { member, .. }: Listed) -> Result<(), String> {
         let (system, dir) = (&self.shards.system, self.roster.dir_of(shard, member));
         let (first, home) = (shard.first_slot().unwrap_or(0), self.home(dir.clone()));
-        let opened =
-            spawn_blocking(move || Keyspace::open(home)).await.map_err(|it| it.to_string())?;
+        // Consensus is about to reserve a megabyte that it hardly uses. On fresh pages that takes no memory.
+        let open = move || Keyspace::open(home).inspect(|_| _ = Allocator::purge());
+        let opened = spawn_blocking(open).await.map_err(|it| it.to_string())?;
         let keyspace = opened.map_err(|error| format!("the data in {}: {error}", dir.display()))?;
         let (parent, route) =
             (self.shards.route_of(first.saturating_sub(1)), self.shards.learn(first));

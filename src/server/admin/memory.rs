@@ -67,6 +67,23 @@ impl Allocator {
         let _ = max_background_threads::write(1).and_then(|()| background_thread::write(true));
     }
 
+    /// Unused pages are kept for a while before they are given back. With no such while they are given
+    /// back at once; then it is set to what it was.
+    ///
+    /// # Errors
+    /// The allocator's.
+    pub fn purge() -> Result<(), tikv_jemalloc_ctl::Error> {
+        for arena in 0..arenas::narenas::read()? {
+            let name = format!("arena.{arena}.dirty_decay_ms\0");
+            // Arenas nobody has used yet do not exist, which is no error.
+            let keep: Result<isize, _> = name.as_str().name().update(0_isize);
+            if let Ok(keep) = keep {
+                name.as_str().name().write(keep)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Fits it to the memory that the process may have. It keeps pages that were freed for ten seconds, some tens of
     /// mebibytes after a burst; where that is a good part of all, they go back at once.
     pub fn fit(memory_bytes: u64) {
@@ -257,24 +274,10 @@ pub async fn malloc_stats() -> Reply {
 
 /// MEMORY PURGE: pages that are not in use go back to the system.
 pub async fn purge() -> Reply {
-    match tokio::task::spawn_blocking(purge_arenas).await {
+    match tokio::task::spawn_blocking(Allocator::purge).await {
         Ok(Ok(())) => Reply::OK,
         _ => Reply::Error(ReplyError::Raw("ERR Error purging dirty pages".into())),
     }
-}
-
-/// Unused pages are kept for a while before they are given back. With no such while they are given
-/// back at once; then it is set to what it was.
-fn purge_arenas() -> Result<(), tikv_jemalloc_ctl::Error> {
-    for arena in 0..arenas::narenas::read()? {
-        let name = format!("arena.{arena}.dirty_decay_ms\0");
-        // Arenas nobody has used yet do not exist, which is no error.
-        let keep: Result<isize, _> = name.as_str().name().update(0_isize);
-        if let Ok(keep) = keep {
-            name.as_str().name().write(keep)?;
-        }
-    }
-    Ok(())
 }
 
 #[cfg(test)]
@@ -310,7 +313,7 @@ mod tests {
     fn purging_keeps_the_settings() {
         let decay = || -> isize { "arenas.dirty_decay_ms\0".name().read().expect("a setting") };
         let before = decay();
-        purge_arenas().expect("purges");
+        Allocator::purge().expect("purges");
         assert_eq!(decay(), before);
     }
 }
