@@ -21,14 +21,43 @@ pub fn copy(store: &Store, home: &Home, common: &Common, record: Bytes) -> io::R
     let dir = home.current_dir()?;
     store.checkpoint(&dir).map_err(fault)?;
     let copy = home.open()?;
-    let (has_left_system, mut txn) = (copy.is_split() && !copy.slots().is_empty(), copy.begin());
-    if has_left_system {
+    let is_system = !copy.is_split() || copy.slots().is_empty();
+    // Consensus begins with a snapshot, and a parent takes none before it is settled. Its child is founded with it.
+    let foreign = copy.count_foreign().map_err(fault)?;
+    let mut txn = copy.begin();
+    txn.settle(&foreign).map_err(fault)?;
+    if is_system {
+        shard::forget_notes(&mut txn).map_err(fault)?;
+    } else {
         sessions::forget_all(&mut txn)?;
         shard::replace_common(&mut txn, common)?;
-    } else {
-        shard::forget_notes(&mut txn).map_err(fault)?;
     }
     copy.commit(txn, record).map_err(fault)?;
     copy.close().map_err(fault)?;
     dir.parent().map_or(Ok(()), sync_dir)
+}
+
+#[cfg(test)]
+mod tests {
+    use storage::{Options, Shared};
+
+    use super::*;
+
+    #[test]
+    fn a_parent_that_was_copied_just_after_its_split_is_settled() {
+        let (dir, record) = (tempfile::tempdir().unwrap(), raft::detached_record(1));
+        let options = Options { background: false, ..Options::default() };
+        let home = |name| Home::new(dir.path().join(name), options.clone(), Shared::new(8 << 20));
+        let parent = home("old").open().unwrap();
+        let mut txn = parent.begin();
+        crate::commands::run(&mut txn, &["MSET", "a", "1", "b", "2"].map(Bytes::from)).unwrap();
+        txn.narrow(0..0);
+        parent.commit(txn, record.clone()).unwrap();
+        assert!(parent.is_new_parent() && parent.stats().keys() == 2);
+
+        std::fs::create_dir(dir.path().join("new")).unwrap();
+        copy(&parent, &home("new"), &Common::default(), record).unwrap();
+        let founded = home("new").open().unwrap();
+        assert!(founded.is_settled() && founded.stats().keys() == 0);
+    }
 }
