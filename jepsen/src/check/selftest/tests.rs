@@ -41,8 +41,7 @@ fn who_found_a_recorded_bug_stands_for_it() {
 }
 
 /// The first two show in words of the harness only: a node does not serve, or is who it must not be. The
-/// next leave counters that are stale or count twice, of which there are histories already. The last four, of
-/// splits, are yet to be run by the harness: only the simulation has caught them.
+/// next leave counters that are stale or count twice, of which there are histories already.
 const NOT_RECORDED: &[&str] = &[
     "torn-tail-kept",
     "wiped-node-keeps-its-id",
@@ -52,8 +51,6 @@ const NOT_RECORDED: &[&str] = &[
     "token-ignored",
     "retry-without-dedup",
     "retry-again-after-split",
-    "child-of-older-state",
-    "split-over-living-child",
     "two-shards-serve-one-slot",
 ];
 
