@@ -51,7 +51,6 @@ const NOT_RECORDED: &[&str] = &[
     "token-ignored",
     "retry-without-dedup",
     "retry-again-after-split",
-    "two-shards-serve-one-slot",
 ];
 
 #[test]
