@@ -147,7 +147,7 @@ async function theClusterIsSplit() {
   // The shell has left one more in another database.
   await see(`Keys${keys + 1}in 3 shards`);
   await open("Backups");
-  await see("only the backups can be restored");
+  await see("Backups are not set up");
 }
 
 await play(aMigration, everyTypeHasItsViewer, namesAreOnlyText, theShell, aUserHasItsRights, theClusterIsSplit);
