@@ -132,11 +132,20 @@ fn compare(client: Client, model: &Node, goes_on: impl Fn() -> bool) -> usize {
         }
         let [found, expected] = clients.each_mut().map(|it| it.pipeline(&round).unwrap());
         for (request, (found, expected)) in round.iter().zip(found.iter().zip(&expected)) {
-            assert_eq!(in_order(request, found), in_order(request, expected), "{request:?}");
+            if !is_too_much_from_afar(request, found) {
+                assert_eq!(in_order(request, found), in_order(request, expected), "{request:?}");
+            }
         }
         std::thread::sleep(std::time::Duration::from_millis(20));
     };
     (0..TAGS).cycle().take_while(|_| goes_on()).map(&mut play).count()
+}
+
+/// A read at another node may be only as much work as a write. LCS of two strings that have grown long is more.
+fn is_too_much_from_afar(request: &[Bytes], reply: &Reply) -> bool {
+    let is_refused =
+        matches!(reply, Reply::Error(why) if why.to_string().contains("has the shard"));
+    is_refused && find(request).unwrap().name == "lcs"
 }
 
 /// Each cluster has its own order of the elements of a large hash or set.
