@@ -1,9 +1,9 @@
 //! Work that nobody waits for lets others have the core.
 //!
-//! A thread that is woken may wait for milliseconds until one that computes has used its turn up: that is ten times a write.
+//! A thread that is woken may wait for milliseconds until one that computes has used its turn up.
 //! Unlike a lower priority, to yield costs nothing where a core is free, and keeps no lock from anybody.
 
-/// So many bytes are gone through in about a tenth of a millisecond.
+/// So many bytes are gone through before others get their turn.
 const BYTES_A_TURN: usize = 32 << 10;
 /// What a row costs besides its bytes.
 const ROW_BYTES: usize = 256;
