@@ -27,7 +27,6 @@ mod tests;
 pub mod users;
 
 use std::io;
-use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
@@ -260,15 +259,12 @@ impl Keyspace {
         before: u64,
     ) -> io::Result<Vec<Reply>> {
         let mut replies = Vec::with_capacity(batch.items.len());
-        let (mut user, own) = (None, txn.is_split().then(|| txn.view().slots()));
+        let (mut user, is_split) = (None, txn.is_split());
         for (number, item) in batch.items.iter().enumerate() {
             if number % PREFETCHED_MAX == 0 {
                 prefetch(txn, &batch.items[number..]);
             }
-            let is_plain =
-                |own: &Range<u16>| placement::plain_slot(item).is_some_and(|it| own.contains(&it));
-            let is_here = own.as_ref().is_none_or(is_plain);
-            if !is_here && let Err(beyond) = placement::check_address(&txn.view(), item) {
+            if is_split && let Err(beyond) = placement::check_address(&txn.view(), item) {
                 replies.push(Reply::Error(beyond));
                 continue;
             }
@@ -284,7 +280,7 @@ impl Keyspace {
             txn.item(before + number as u64);
             txn.set_author(item.author);
             let first_change = txn.touched().changes().len();
-            let (reply, index) = self.apply_once(txn, item, is_here, budget)?;
+            let (reply, index) = self.apply_once(txn, item, budget)?;
             if item.requests.iter().any(|request| follow::is_step(&request.args)) {
                 self.heed_migration(txn)?;
             }
@@ -324,17 +320,15 @@ impl Keyspace {
         &mut self,
         txn: &mut Txn<'_>,
         item: &Item,
-        is_here: bool,
         budget: &mut Budget,
     ) -> io::Result<(Reply, u64)> {
         if item.session == 0 || txn.level() < SESSIONS_LEVEL {
-            let reply = apply_item(txn, item, is_here, &mut self.users, budget).map_err(fault)?;
+            let reply = apply_item(txn, item, &mut self.users, budget).map_err(fault)?;
             return Ok((reply, txn.log_index()));
         }
         let user = self.users.by_revision(item.user).map_or(users::SERVER, |user| user.id);
-        let apply = |txn: &mut Txn<'_>| {
-            apply_item(txn, item, is_here, &mut self.users, budget).map_err(fault)
-        };
+        let apply =
+            |txn: &mut Txn<'_>| apply_item(txn, item, &mut self.users, budget).map_err(fault);
         client_sessions::apply(txn, user, item, apply)
     }
 }
@@ -366,19 +360,14 @@ pub fn encode_replies(replies: &[Reply]) -> Bytes {
     out.freeze()
 }
 
-/// Unless it `is_here` for certain, it may name keys of another shard.
 fn apply_item(
     txn: &mut Txn<'_>,
     item: &Item,
-    is_here: bool,
     users: &mut Arc<Users>,
     budget: &mut Budget,
 ) -> Result<Reply, storage::Error> {
     budget.begin(txn.steps());
     let done = attempt(txn, |txn| {
-        if !is_here {
-            placement::check_whole(&txn.view(), item)?;
-        }
         let done = carry_out(txn, item, users);
         let is_cross = txn.steps().met_foreign() && !txn.steps().is_cut_short();
         if is_cross { Err(ReplyError::CrossSlot.into()) } else { done }
@@ -398,6 +387,9 @@ fn apply_item(
 }
 
 fn carry_out(txn: &mut Txn<'_>, item: &Item, users: &mut Arc<Users>) -> commands::Result<Reply> {
+    if txn.is_split() {
+        placement::check_whole(&txn.view(), item)?;
+    }
     if let Some(change) = users::change_in(item) {
         *users = Arc::new(users::change(txn, users, change)?);
         Ok(Reply::OK)

@@ -30,17 +30,7 @@ pub fn reach(item: &Item) -> Reach {
 
 /// The slot by which an item goes to one shard; none if it concerns several, or none.
 pub fn one_slot(item: &Item) -> Option<u16> {
-    plain_slot(item).or_else(|| first_if_enough(reach(item), slots(item)))
-}
-
-/// The slot of an item that is one request about one slot, as most are. Where that is served, it passes all checks.
-pub fn plain_slot(item: &Item) -> Option<u16> {
-    let is_plain = !item.transaction && item.session == 0 && item.watches.is_empty();
-    let request = &item.requests.first().filter(|_| is_plain)?.args;
-    let command = commands::resolve_at(u32::MAX, request).ok().filter(|it| it.stays_with_keys())?;
-    let mut slots = command.slots_of(request);
-    let first = slots.next()?;
-    slots.all(|slot| slot == first).then_some(first)
+    first_if_enough(reach(item), slots(item))
 }
 
 /// The same of a request.
