@@ -77,7 +77,8 @@ fn collect(
         |part: &Range<u8>| spared.start <= slot(part.start) && slot(part.end) <= spared.end;
     for part in core.rocks.parts().filter(|part| !is_spared(part)) {
         wait_for_room(core, Duration::ZERO, &is_stopping)?;
-        while !is_stopping() && !columns.iter().all(|column| core.rocks.compact(*column, &part)) {
+        let has_failed = |_turn| !columns.iter().all(|column| core.rocks.compact(*column, &part));
+        while core.turns.take(&is_stopping).is_some_and(has_failed) {
             tracing::warn!("a compaction has failed, and will be tried again");
             // Unless it was for want of room, this ends with the fault.
             wait_for_room(core, RETRY, &is_stopping)?;
@@ -147,7 +148,12 @@ impl Collector {
         let columns = if has_rested { core.deleted.due(core, keys) } else { Vec::new() };
         let asked = core.collections_asked.load(Ordering::Relaxed);
         let is_all_due = are_many_dead || asked > 0;
-        let foreign = core.foreign_to_collect.load(Ordering::Relaxed);
+        // Once, when the last of them is deleted.
+        let foreign = if core.has_foreign_rows() {
+            0
+        } else {
+            core.foreign_to_collect.load(Ordering::Relaxed)
+        };
         if !is_all_due && foreign == 0 && columns.is_empty() {
             return;
         }

@@ -33,6 +33,7 @@ use crate::filter::Filter;
 use crate::layout::BACKLOG_TAG;
 use crate::options::{Open, Options, Shared};
 use crate::overlay::Overlay;
+use crate::polite::Turns;
 use crate::rocks::{Looked, Rocks};
 use crate::root::Root;
 use crate::row::{Column, Row, hash};
@@ -141,10 +142,10 @@ pub(crate) struct Core {
     pub cursors: Cursors,
     /// No key of other slots than these is left in RocksDB.
     pub only_slots: Mutex<Range<u16>>,
-    /// Whether foreign rows were deleted that no compaction has been asked to drop yet.
-    pub has_deleted_foreign: AtomicBool,
-    /// How often all of them were, without a compaction since.
+    /// Batches of foreign rows that were deleted, and not compacted away since.
     pub foreign_to_collect: AtomicU64,
+    /// For what goes through all rows: to learn keys, to count and delete foreign ones, to collect garbage.
+    pub turns: Turns,
     open: Open,
     /// Snapshots that are being read.
     pub held: Held,
@@ -188,8 +189,8 @@ impl Core {
             awaiting_room: shared.awaiting_room.clone(),
             cursors: Cursors::default(),
             only_slots: Mutex::new(0..SLOTS),
-            has_deleted_foreign: AtomicBool::new(false),
             foreign_to_collect: AtomicU64::new(0),
+            turns: shared.turns.clone(),
             open: shared.open(),
             held: Held::default(),
             fault: OnceLock::new(),

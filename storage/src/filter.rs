@@ -93,7 +93,8 @@ impl Core {
             self.drain()?;
         }
         let begun = Instant::now();
-        while self.learns_keys() && !must_stop() && begun.elapsed() < TURN {
+        let is_over = || !self.learns_keys() || must_stop() || begun.elapsed() >= TURN;
+        while let Some(_turn) = self.turns.take(is_over) {
             self.learn_some_keys(next)?;
         }
         Ok(())

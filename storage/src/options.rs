@@ -9,6 +9,7 @@ use rocksdb::{Cache as BlockCache, WriteBufferManager};
 use crate::Millis;
 use crate::ahead::Readers;
 use crate::cache::Cache;
+use crate::polite::Turns;
 use crate::usage::UsageTable;
 
 pub(crate) const MIB: usize = 1 << 20;
@@ -82,6 +83,7 @@ pub struct Shared {
     pub(crate) readers: Readers,
     pub(crate) usage: Arc<UsageTable>,
     pub(crate) awaiting_room: Arc<AtomicU64>,
+    pub(crate) turns: Turns,
     stores: Arc<AtomicU32>,
     open: Arc<AtomicU32>,
     budget: Budget,
@@ -148,6 +150,7 @@ impl Shared {
             readers: Readers::default(),
             usage: Arc::new(UsageTable::new(1, 0)),
             awaiting_room: Arc::default(),
+            turns: Turns::default(),
             stores: Arc::default(),
             open: Arc::default(),
             budget,

@@ -83,6 +83,7 @@ impl Store {
     /// What its counts have of foreign keys, for [`Txn::settle`]. Reads them all.
     pub fn count_foreign(&self) -> Result<Vec<u8>> {
         self.drain()?;
+        let _turn = self.core.turns.take(|| self.core.signal.is_stopping());
         let snapshot = self.snapshot()?;
         let Some(Share { own, counted }) = snapshot.published.root.share else { return Ok(vec![]) };
         let mut spaces = BTreeMap::new();
@@ -187,11 +188,9 @@ impl Core {
             let Some(Share { own, .. }) = root.share.filter(|_| root.is_settled()) else { break };
             let foreign = [0..own[0], own[1]..SLOTS];
             if let Some(slots) = foreign.iter().find(|slots| rows_of(&snapshot, slots).valid()) {
-                self.with_room(|| self.delete_some(&snapshot, slots))?;
+                self.with_room(|| self.delete_some(&snapshot, slots, &must_stop))?;
             } else {
                 foreign.iter().try_for_each(|slots| rows_of(&snapshot, slots).status())?;
-                let has_deleted = self.has_deleted_foreign.swap(false, Relaxed);
-                Counters::add(&self.foreign_to_collect, has_deleted.into());
                 *self.only_slots.lock() = root.slots();
                 break;
             }
@@ -199,14 +198,20 @@ impl Core {
         Ok(())
     }
 
-    fn has_foreign_rows(&self) -> bool {
+    pub fn has_foreign_rows(&self) -> bool {
         let slots = self.read().root.slots();
         *self.only_slots.lock() != slots
     }
 
     /// Deletes the first keys of some slots. Large values are buried: their rows may lie
     /// under any slot.
-    fn delete_some(&self, snapshot: &Snapshot<'_>, slots: &Range<u16>) -> Result<()> {
+    fn delete_some(
+        &self,
+        snapshot: &Snapshot<'_>,
+        slots: &Range<u16>,
+        must_stop: impl Fn() -> bool,
+    ) -> Result<()> {
+        let Some(_turn) = self.turns.take(must_stop) else { return Ok(()) };
         let [from, until] = [slots.start, slots.end].map(|slot| RowKey::slot(slot, 0));
         let mut rows = rows_of(snapshot, slots);
         let (mut batch, mut polite) = (WriteBatch::default(), Polite::default());
@@ -228,7 +233,7 @@ impl Core {
         let _alone = self.dead_values.finishing.lock();
         self.rocks.write(batch)?;
         Counters::add(&self.dead_values.pending, buried);
-        self.has_deleted_foreign.store(true, Relaxed);
+        Counters::add(&self.foreign_to_collect, 1);
         Ok(())
     }
 }
