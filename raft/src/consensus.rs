@@ -246,6 +246,7 @@ impl<S: StateMachine> Consensus<S> {
         let raft = Raft::new(node, config, network, observed, adapter).await;
         let raft = raft.map_err(|fatal| OpenError::Refused(fatal.to_string()))?;
         let barrier = barrier(&raft, watermark.clone(), &options, &sender, &peers);
+        let rest = Rest::awake(&sender.probes);
         let probes = is_system.then(|| Arc::clone(&sender.probes));
         let inner = Arc::new(Inner {
             status: status::follow(raft.clone(), watermark.clone(), probes),
@@ -267,7 +268,7 @@ impl<S: StateMachine> Consensus<S> {
             heard_ms: AtomicU64::new(0),
             on_stage,
             on_fault: Arc::clone(&on_fault),
-            rest: Rest::default(),
+            rest,
             log: flushed,
             tasks,
         });

@@ -7,6 +7,7 @@
 //! * The safety of consensus depends on none of it: to rest is to be slow.
 //! * A leader that finds no majority of its voters present names the shard no more, and resigns if none answers it.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
@@ -17,6 +18,7 @@ use tokio::time::{Instant, sleep};
 use crate::consensus::{Consensus, Inner};
 use crate::contact::Lost;
 use crate::machine::StateMachine;
+use crate::probe::Probes;
 use crate::status::Status;
 
 /// A leader rests after so long without use. By then its followers have heard what is committed.
@@ -30,12 +32,21 @@ pub(crate) struct Rest {
     is_resting: AtomicBool,
     /// Since it was last looked after.
     was_used: AtomicBool,
-    /// [`crate::probe::Probes::arrivals`] then.
+    /// [`Probes::arrivals`] then.
     arrivals: AtomicU64,
     /// When it was last used, and since when it leads without resting.
     times: Mutex<Option<[Instant; 2]>>,
     /// What was applied when housekeeping last looked.
     applied: AtomicU64,
+    /// Of [`Probes::awake`], unless it rests.
+    awake: Mutex<Option<Arc<()>>>,
+}
+
+impl Rest {
+    /// That of a replica which has just been opened.
+    pub fn awake(probes: &Probes) -> Self {
+        Self { awake: Mutex::new(Some(Arc::clone(&probes.awake))), ..Self::default() }
+    }
 }
 
 impl<S: StateMachine> Inner<S> {
@@ -54,6 +65,7 @@ impl<S: StateMachine> Inner<S> {
         if is_new {
             self.raft().runtime_config().tick(!rests);
             *times = None;
+            *self.rest.awake.lock() = (!rests).then(|| Arc::clone(&self.sender().probes.awake));
         }
         is_new
     }
@@ -79,6 +91,12 @@ impl<S: StateMachine> Consensus<S> {
     /// Whether no timer runs in it.
     pub fn is_resting(&self) -> bool {
         self.0.rest.is_resting.load(Relaxed)
+    }
+
+    /// Whether all other replicas of this node rest, if this one does not. That takes no look at any of them.
+    pub fn is_alone_awake(&self) -> bool {
+        // The node's own, and this one's.
+        Arc::strong_count(&self.probes().awake) <= 2
     }
 
     /// Lets a shard with data rest if it may. If not, it is time for [`stand_by`](Self::stand_by). To be repeated

@@ -116,14 +116,12 @@ async fn compact(server: Arc<Server>) {
         sleep(PAUSE).await;
         let shards = server.shards.load_full();
         let (replica, stats) = (&shards.system, shards.stats());
-        let (stores, keys) = (
-            Vec::from_iter(shards.replicas().iter().map(|it| it.current.load_full())),
-            stats.keys(),
-        );
+        let keys = stats.keys();
         keys_max = keys.max(keys_max);
         if replica.consensus.room() == Room::Enough {
             continue;
         }
+        let stores = Vec::from_iter(shards.replicas().iter().map(|it| it.current.load_full()));
         // No commit may come that would notice a fault in the background.
         stores
             .iter()
@@ -145,10 +143,13 @@ async fn compact(server: Arc<Server>) {
 async fn hand_over(server: Arc<Server>) {
     loop {
         sleep(PAUSE).await;
-        for replica in server.shards.load_full().replicas() {
-            let (consensus, is_enough) = (&replica.consensus, |room| room == Room::Enough);
-            if !is_enough(consensus.room())
-                && consensus.status().is_leader()
+        let (shards, is_enough) = (server.shards.load_full(), |room| room == Room::Enough);
+        if is_enough(shards.system.consensus.room()) {
+            continue;
+        }
+        for replica in shards.replicas() {
+            let consensus = &replica.consensus;
+            if consensus.status().is_leader()
                 && consensus.has_majority_with(is_enough)
                 && let Some(roomy) = consensus.successor()
                 && let Err(error) = consensus.transfer_leader(Some(roomy)).await

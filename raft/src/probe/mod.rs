@@ -53,6 +53,8 @@ pub(crate) struct Probes {
     /// The shards with data that this node leads, and those that each other one has told last.
     pub leads: Mutex<BTreeSet<ShardId>>,
     led_by: Mutex<BTreeMap<NodeId, Vec<u32>>>,
+    /// Each replica here that does not rest holds a clone.
+    pub awake: Arc<()>,
     /// How often a node has answered that had not for a while, or as another process.
     pub arrivals: AtomicU64,
     /// Whether learners ask each other, too: they may share a shard with data.
@@ -88,6 +90,7 @@ impl Probes {
             samples: Mutex::default(),
             leads: Mutex::default(),
             led_by: Mutex::default(),
+            awake: Arc::default(),
             arrivals: 0.into(),
             asks_all: false.into(),
         }

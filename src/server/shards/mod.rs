@@ -188,21 +188,16 @@ impl Shards {
     /// The same for what is done ten times a second: of those that rest, a part in each round, unless there `is_news` for all.
     pub fn due(&self, round: usize, is_news: bool) -> Vec<Arc<Replica>> {
         const ROUNDS: usize = 10;
-        let due = |(at, route): (usize, &Arc<Route>)| {
-            let has_turn = is_news || at % ROUNDS == round % ROUNDS;
-            route
-                .replica
-                .load()
-                .as_ref()
-                .filter(|it| has_turn || !it.consensus.is_resting())
-                .cloned()
+        let all_rest = self.system.consensus.is_alone_awake();
+        let due = |(at, route): (usize, &Arc<Route>)| match is_news || at % ROUNDS == round % ROUNDS
+        {
+            true => route.replica(),
+            false if all_rest => None,
+            false => route.replica().filter(|it| !it.consensus.is_resting()),
         };
-        [&self.system_route]
-            .into_iter()
-            .chain(self.routes.load().iter())
-            .enumerate()
-            .filter_map(due)
-            .collect()
+        let routes = self.routes.load();
+        let with_data = routes.iter().enumerate().filter_map(due);
+        [Arc::clone(&self.system)].into_iter().chain(with_data).collect()
     }
 
     /// The map as it was [read](Self::refresh) last.

@@ -110,13 +110,9 @@ impl Shards {
                 .serving()
                 .is_some_and(|it| !it.consensus.is_resting() && it.consensus.contact().is_err())
         };
-        self.routes
-            .load()
-            .iter()
-            .filter(is_cut_off)
-            .map(|route| route.relay.listeners.lock().clear())
-            .count()
-            == 0
+        let end_streams = |route: &Arc<Route>| route.relay.listeners.lock().clear();
+        self.system.consensus.is_alone_awake()
+            || self.routes.load().iter().filter(is_cut_off).map(end_streams).count() == 0
     }
 
     /// A client needs changes from now on. Returns when the streams have begun that were missing, or could not.
