@@ -284,6 +284,7 @@ impl Parts {
             Arc::new(system.paused_by(Arc::clone(&self.pause))),
             Box::new(routers),
             Arc::clone(&self.observers),
+            self.live.clone(),
         )
     }
 

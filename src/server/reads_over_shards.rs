@@ -35,10 +35,8 @@ impl Reading<'_> {
         mut queries: &[Query],
     ) -> io::Result<()> {
         while let [first, ..] = queries {
-            let slots: Vec<u16> = queries
-                .iter()
-                .map_while(|it| placement::one_slot_of(it.command, &it.request))
-                .collect();
+            let slot_of = |it: &Query| placement::one_slot_of(it.command, &it.request);
+            let slots = shards.together(queries.iter().map_while(slot_of));
             let (some, rest) = queries.split_at(slots.len().max(1));
             self.remember(some).await;
             match slots.is_empty() {

@@ -310,6 +310,21 @@ fn any_node_answers_over_all_shards() {
 }
 
 #[test]
+fn a_pipeline_takes_effect_in_its_order_over_all_shards_if_that_is_set() {
+    let cluster = Cluster::start_with(1, &["--shards", "4"]);
+    await_steady(&cluster, 4);
+    let [mut writer, mut subscriber] = [(); 2].map(|()| cluster.nodes[0].client().unwrap());
+    play(&mut writer, "CONFIG SET shards.keep_order yes → OK");
+    play(&mut subscriber, "SUBSCRIBE order → subscribe");
+    let keys = QUARTERS.repeat(10);
+    let tell = |key| vec!["EVAL", "redis.call('publish', 'order', KEYS[1])", "1", key];
+    writer.pipeline(&Vec::from_iter(keys.iter().copied().map(tell))).unwrap();
+    for key in keys {
+        assert_eq!(flat(&subscriber.receive().unwrap()), format!("message order {key}"));
+    }
+}
+
+#[test]
 fn a_long_script_that_reads_is_not_told_that_a_key_of_another_shard_is_absent() {
     let cluster = Cluster::start_with(1, &["--shards", "2"]);
     await_steady(&cluster, 2);

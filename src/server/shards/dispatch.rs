@@ -3,8 +3,8 @@
 //! Invariants
 //! * An item goes to another shard only after [`ReplyError::Beyond`], so none is applied twice. That teaches a later first
 //!   slot each time, so it ends.
-//! * Items of one slot keep their order. Those of different shards are under way together, but none overtakes one that
-//!   concerns several.
+//! * Items of one slot keep their order. Those of different shards are under way together, unless `shards.keep_order` says
+//!   otherwise, but none overtakes one that concerns several.
 //! * What concerns all shards meets each slot once, whatever splits meanwhile: each says where the next begins.
 //! * An error of a write is definite only if no part of it was done.
 
@@ -60,7 +60,7 @@ impl Shards {
         let mut replies = Vec::with_capacity(items.len());
         while let [first, ..] = &items[replies.len()..] {
             let (done, rest) = (replies.len(), &items[replies.len()..]);
-            let slots: Vec<u16> = rest.iter().map_while(placement::one_slot).collect();
+            let slots = self.together(rest.iter().map_while(placement::one_slot));
             match slots.is_empty() {
                 true => replies.push(Box::pin(self.to_several(way, first)).await),
                 false => replies.extend(self.by_slot(way, rest, &slots).await),
@@ -71,6 +71,13 @@ impl Shards {
             }
         }
         replies
+    }
+
+    /// Of the slots of successive items, the first ones: those that may be under way together. One shard would not be enough to
+    /// keep their order, for it may just have split.
+    pub(in crate::server) fn together(&self, slots: impl Iterator<Item = u16>) -> Vec<u16> {
+        let (keeps_order, mut first) = (self.live.now().shards.keep_order, None);
+        slots.take_while(|slot| !keeps_order || first.get_or_insert(*slot) == slot).collect()
     }
 
     /// Whether a reply says that its item is for another shard, which is known from now on.

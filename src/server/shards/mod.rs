@@ -33,6 +33,7 @@ use storage::{Stats, Store};
 use tonic::transport::Channel;
 
 use super::{Observers, Replica};
+use crate::config::Live;
 use crate::keyspace::shard::Common;
 use crate::router::Router;
 pub(super) use dispatch::Way;
@@ -61,6 +62,7 @@ pub struct Shards {
     measured: Mutex<Stats>,
     observers: Arc<Observers>,
     interest: relay::Interest,
+    live: Live,
 }
 
 /// One shard.
@@ -85,7 +87,12 @@ pub struct Route {
 
 impl Shards {
     /// Those of a node that knows of no split yet.
-    pub fn new(system: Arc<Replica>, routers: Routers, observers: Arc<Observers>) -> Self {
+    pub fn new(
+        system: Arc<Replica>,
+        routers: Routers,
+        observers: Arc<Observers>,
+        live: Live,
+    ) -> Self {
         let system_route = Arc::new(Route::new(ShardId::SYSTEM, system.router.clone()));
         system_route.replica.store(Some(Arc::clone(&system)));
         system_route.is_serving.store(true, Relaxed);
@@ -100,6 +107,7 @@ impl Shards {
             measured,
             observers,
             interest,
+            live,
         }
     }
 
