@@ -1,5 +1,7 @@
 //! What shards promise to operators, also while nodes are killed, paused or spoiled.
 
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use resp::Reply;
@@ -235,4 +237,37 @@ fn a_node_that_was_paused_through_splits_and_a_move_gives_no_stale_answer() {
         [0, 4096, 12288].map(|first| of_shard(node, "led", first)) == [None, Some(1.0), Some(1.0)]
     });
     assert_eq!(node.say("MGET a b c d"), "new new new new");
+}
+
+/// A frame of HTTP/2 (RFC 9113, section 4.1).
+fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
+    let length = (payload.len() as u32).to_be_bytes();
+    [&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
+}
+
+/// That is what a node finds which was held up. Without the connection all shards would stand for election at once.
+#[test]
+fn a_connection_between_nodes_outlasts_calls_of_all_shards_that_were_given_up_unread() {
+    let [headers, reset, settings, ping, go_away] = [1, 3, 4, 6, 7];
+    let (end_of_headers, post_to_root, cancel) = (4, [0x83, 0x86, 0x84], 8_u32.to_be_bytes());
+    let mut sent =
+        [b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".into(), frame(settings, 0, 0, &[])].concat();
+    for stream in (1..).step_by(2).take(3 * 1024) {
+        sent.extend(frame(headers, end_of_headers, stream, &post_to_root));
+        sent.extend(frame(reset, 0, stream, &cancel));
+    }
+    sent.extend(frame(ping, 0, 0, &[0; 8]));
+
+    let cluster = Cluster::start(1);
+    let status = cluster.nodes[0].get("/v1/cluster");
+    let mut peer = TcpStream::connect(status["members"][0]["rpc"].as_str().unwrap()).unwrap();
+    peer.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+    peer.write_all(&sent).unwrap();
+    let mut head = [0; 9];
+    while head[3] != ping {
+        peer.read_exact(&mut head).unwrap();
+        let mut payload = vec![0; u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize];
+        peer.read_exact(&mut payload).unwrap();
+        assert_ne!(head[3], go_away, "{}", payload.escape_ascii());
+    }
 }
