@@ -52,6 +52,7 @@ async fn stand_by(consensus: Consensus<Keyspace>, priority: u32) {
         && consensus.status().is_leader()
         && let Some(successor) = consensus.successor()
         && let Err(error) = consensus.transfer_leader(Some(successor)).await
+        && consensus.status().is_leader()
     {
         tracing::warn!(%error, "this node leads on, although its priority is 0");
         tokio::time::sleep(PAUSE).await;
