@@ -16,6 +16,8 @@ use crate::wait::retry_for;
 
 /// How long a newcomer may take to be one of them.
 const JOIN_MAX: Duration = Duration::from_secs(10);
+/// Before the cluster is asked again.
+const PAUSE: Duration = Duration::from_millis(100);
 
 pub(super) fn churn<'a>(cluster: &'a Cluster, churn: &'a Churn) -> Installed<'a> {
     match churn {
@@ -79,13 +81,18 @@ fn remove_isolated(cluster: &Cluster, node: u32) -> Installed<'_> {
             return Err(Problem::impossible(what));
         }
         elected(cluster, old, until)?;
-        cluster.remove(old, Some(leader(cluster)?))
+        // Its shards have to leave it first, which takes longer than a request may.
+        loop {
+            match cluster.remove(old, Some(leader(cluster)?)) {
+                Err(_) if until.sleep(PAUSE) => {}
+                outcome => return outcome,
+            }
+        }
     }))
 }
 
 /// Waits until somebody else leads.
 fn elected(cluster: &Cluster, old: u32, until: &Until<'_>) -> Outcome {
-    const PAUSE: Duration = Duration::from_millis(100);
     while cluster.leader().is_none_or(|leader| leader == old) {
         if !until.sleep(PAUSE) {
             return Err(Problem::new("leader", "nobody else was elected in time"));
@@ -124,13 +131,13 @@ fn shrink<'a>(cluster: &'a Cluster, order: &'a [u32]) -> Effect<'a> {
         })
     };
     Effect::of("shrink", leave, grow).driven(move |until| {
-        const PAUSE: Duration = Duration::from_millis(500);
+        const BETWEEN: Duration = Duration::from_millis(500);
         each(leave, |node| {
             if !until.lasts() {
                 return Err(Problem::new("shrink", "there was no time for it"));
             }
             let removed = cluster.remove(node, None);
-            until.sleep(PAUSE);
+            until.sleep(BETWEEN);
             removed
         })
         .map(drop)
