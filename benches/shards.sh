@@ -27,6 +27,7 @@ row_shards() {
     split_into "$count" 0
     split_beside_whole "SET 50 x pipeline 16, $count shards and one" "$([ "$count" = 8 ] && echo 0.95 || echo –)" \
       "$talus" "$whole" --mode redis-set --pipeline 16
+    [ "$count" != 8 ] || split_beside_whole 'the same from 400 clients' – "$talus" "$whole" --mode redis-set --pipeline 16 --clients 400
   done
   split_beside_whole 'SET 50, 16 shards and one' – "$talus" "$whole" --mode redis-set
   split_beside_whole 'GET 50 x pipeline 16, 16 shards and one' – "$talus" "$whole" --mode redis-get --pipeline 16
@@ -69,7 +70,9 @@ row_shards-idle() {
 # Milliseconds from kill -9 of one of three nodes until another has written to all shards. The node is started again.
 without_a_node() {
   local begin leader other
-  leader=$(for other in 0 1 2; do redis-cli -p $((port + 10 * other)) role | grep -qx master && echo "$other"; done | head -n 1)
+  for leader in 0 1 2; do
+    [[ $(redis-cli -p $((port + 10 * leader)) role) != master* ]] || break
+  done
   other=$(((leader + 1) % 3))
   begin=$EPOCHREALTIME
   kill -9 "${pids[talus$leader]}"
@@ -119,6 +122,8 @@ row_split-and-move() {
   keys=$(scaled 1250000)
   one_talus --set shards.voters=1
   fill redis-set "$talus" --value-bytes 4096
+  # Until the compactions that this has set off are over.
+  sleep "$(scaled 60)"
   print_beside_a_writer "split of $keys keys of 4 KB in two, until each half has deleted the other" split_into 2 0
   talus_node 1 --join "$talus" --set shards.voters=1
   two_voters() { cluster status | grep -q 'of 2 voters, 2 there'; }
