@@ -5,6 +5,7 @@ use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
 use proto::node::v1::SnapshotFile;
 
@@ -15,6 +16,8 @@ use super::Manifest;
 const IMMUTABLE: [&str; 2] = ["sst", "blob"];
 /// So much is read before others get their turn on the core.
 const BUFFER: usize = 128 << 10;
+/// After a file is removed, the disk is left alone for so many times as long as that took.
+const REST_PER_REMOVAL: u32 = 4;
 
 /// Lists a checkpoint with checksums and makes its files durable. Files shared with the snapshot
 /// `known` keep the checksum they have there and are not read again.
@@ -138,6 +141,24 @@ pub(super) fn remove_if_there(dir: &Path) -> io::Result<()> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     }
+}
+
+/// Removes a directory that nobody waits for, and leaves the disk to others most of the time: while a file system frees
+/// gigabytes at once, each sync of the log takes a good part of a second.
+///
+/// # Errors
+/// Those of the file system. What is not there is none.
+pub fn remove_gently(dir: &Path) -> io::Result<()> {
+    // What this leaves is removed below, or the reason is told there.
+    for path in fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path()) {
+        let begun = Instant::now();
+        match fs::remove_file(&path) {
+            Ok(()) => std::thread::sleep(begun.elapsed() * REST_PER_REMOVAL),
+            Err(error) if error.kind() == io::ErrorKind::IsADirectory => remove_gently(&path)?,
+            Err(_) => {}
+        }
+    }
+    remove_if_there(dir)
 }
 
 pub(super) fn invalid(what: &str) -> io::Error {

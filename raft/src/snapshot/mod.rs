@@ -62,7 +62,7 @@ impl Drop for Held {
         let path = std::mem::take(&mut self.path);
         // Removing large files takes a while, and this may be a thread that must not wait.
         let removed = beside::forget("remove-snapshot", move || {
-            if let Err(error) = files::remove_if_there(&path) {
+            if let Err(error) = files::remove_gently(&path) {
                 tracing::warn!(path = %path.display(), %error, "old snapshot not removed");
             }
         });

@@ -212,7 +212,7 @@ async fn remove_when_unread(store: Weak<Store>, dir: PathBuf) {
     while store.strong_count() > 0 {
         tokio::time::sleep(PERIOD).await;
     }
-    let _ = tokio::fs::remove_dir_all(dir).await;
+    let _ = spawn_blocking(move || raft::remove_gently(&dir)).await;
 }
 
 /// Whether a replica has the data, and is not on its way in or out.
