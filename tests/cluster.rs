@@ -5,6 +5,8 @@
 mod addresses;
 #[path = "cluster/backup.rs"]
 mod backup;
+#[path = "cluster/backup_archives.rs"]
+mod backup_archives;
 #[path = "cluster/backup_shards.rs"]
 mod backup_shards;
 #[path = "cluster/blocking.rs"]

@@ -7,23 +7,23 @@ use openraft::storage::{RaftLogReader, RaftLogStorage};
 use crate::adapter::committed;
 use crate::consensus::Consensus;
 use crate::convert::entry_size;
-use crate::log::Wal;
+use crate::log::ShardLog;
 use crate::machine::{Committed, StateMachine};
 use crate::types::Types;
 
 impl<S: StateMachine> Consensus<S> {
     /// The entries after an index that are applied here, until they have about so many bytes. None if this
-    /// node's log does not have the first of them any more.
+    /// replica's log does not have the first of them any more.
     ///
     /// # Errors
     /// When the log cannot be read.
     pub async fn applied_after(
         &self,
-        wal: &Wal,
+        mut log: ShardLog,
         index: u64,
         bytes: usize,
     ) -> io::Result<Vec<Committed>> {
-        let (applied, mut log) = (self.applied(), wal.shard(self.shard(), None));
+        let applied = self.applied();
         let last = RaftLogStorage::<Types<S>>::get_log_state(&mut log).await?.last_log_id;
         // A snapshot has just been installed over a shorter log, whose end may never have been committed.
         let end = if last.is_some_and(|last| last.index >= applied) { applied + 1 } else { 0 };
@@ -39,6 +39,12 @@ impl<S: StateMachine> Consensus<S> {
             entries.extend(piece.into_iter().map(committed));
         }
         Ok(entries)
+    }
+
+    /// The index at which the shard was split off or founded, if this replica has all of its log since.
+    pub fn birth(&self) -> Option<u64> {
+        // No leader has that term.
+        self.inner().metrics().purged.filter(|id| id.leader_id.term == 0).map(|id| id.index)
     }
 
     /// Keeps the log after an index until the result is dropped, but no more of it than for a slow member.

@@ -1,25 +1,42 @@
-//! The archive of the log: segments of committed entries, which may overlap.
+//! The archive of a shard's log: segments of committed entries, which may overlap.
+//!
+//! Invariants
+//! * The note of its end is written after the segments, and after the mark of a gap that it passes over.
 
 use bytes::Bytes;
 use prost::Message;
-use raft::Committed;
+use raft::{Committed, ShardId};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::{Error, Repository, Result};
-use crate::keyspace::split;
+use super::{BackupId, Error, Repository, Result};
 
 /// A segment is ended when it has so much.
 pub const SEGMENT_BYTES: usize = 4 << 20;
 
 pub(super) const LOG: &str = "log";
+pub(super) const GAPS: &str = "gaps";
 const ARCHIVED: &str = "archived";
 
-/// The newest part of the log that is archived without a gap. Restores can do without it.
+/// What a location has of the log of one shard.
+#[derive(Clone)]
+pub struct Archive {
+    repository: Repository,
+    pub(super) shard: ShardId,
+}
+
+/// Entries that were dropped before they could be archived. One listing tells those of all shards.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Gap {
+    /// Whose.
+    pub shard: ShardId,
+    /// The last of them.
+    pub last: u64,
+}
+
+/// How far an archive reaches. Restores can do without it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Span {
-    /// It goes on from a backup of this log index, or of a later one.
-    pub after: u64,
     /// Its last entry.
     pub last: u64,
     /// Tells that entry from one of another history with the same index. None until an entry is archived.
@@ -29,7 +46,7 @@ pub struct Span {
 impl Span {
     /// One that has no entries yet.
     pub fn after(index: u64) -> Self {
-        Self { after: index, last: index, fingerprint: None }
+        Self { last: index, fingerprint: None }
     }
 
     /// Whether a log has another entry in the place of the last one.
@@ -66,71 +83,145 @@ struct Entry {
 }
 
 impl Repository {
-    /// How far the archive reaches. There is none before the first backup.
+    /// The archive of a shard.
+    pub fn archive(&self, shard: ShardId) -> Archive {
+        Archive { repository: self.clone(), shard }
+    }
+
+    /// A gap that is in the way of whoever goes on from a backup.
     ///
     /// # Errors
     /// When the location cannot be read.
-    pub async fn archived(&self) -> Result<Option<Span>> {
-        match self.location.find_json(&self.path(ARCHIVED)).await {
-            Ok(None) | Err(Error::Damaged { .. }) => self.listed_span().await,
+    pub async fn gap_after(&self, backup: BackupId) -> Result<Option<Gap>> {
+        let gaps = self.gaps().await?;
+        if gaps.is_empty() {
+            return Ok(None);
+        }
+        let held = self.indexes(backup).await?;
+        Ok(gaps.into_iter().find(|gap| held.get(&gap.shard) < Some(&gap.last)))
+    }
+
+    pub(super) async fn gaps(&self) -> Result<Vec<Gap>> {
+        Ok(self.list(GAPS).await?.iter().filter_map(|name| Gap::named(name)).collect())
+    }
+}
+
+impl Archive {
+    /// How far it reaches. There is none before the first backup.
+    ///
+    /// # Errors
+    /// When the location cannot be read.
+    pub async fn span(&self) -> Result<Option<Span>> {
+        match self.noted().await? {
+            None => self.listed_span().await,
+            noted => Ok(noted),
+        }
+    }
+
+    /// The same by its note, if that can be read.
+    pub(super) async fn noted(&self) -> Result<Option<Span>> {
+        match self.repository.location.find_json(&self.repository.path(&self.own(ARCHIVED))).await {
+            Err(Error::Damaged { .. }) => Ok(None),
             noted => noted,
         }
     }
 
     /// The same by the names of objects, for when the note is lost.
     async fn listed_span(&self) -> Result<Option<Span>> {
-        let Some(newest) = self.backups().await?.pop() else { return Ok(None) };
-        let last = reach(&self.segments().await?, newest.id.index);
-        Ok(Some(Span { last, ..Span::after(newest.id.index) }))
+        let Some(newest) = self.repository.backups().await?.pop() else { return Ok(None) };
+        let held = self.repository.indexes(newest.id).await?.remove(&self.shard);
+        let segments = self.segments().await?;
+        let begin = held.or(segments.first().map(|first| first.first.saturating_sub(1)));
+        Ok(begin.map(|begin| Span::after(reach(&segments, begin))))
     }
 
-    /// Has the archive go on after a log index, whatever it has so far.
+    /// Has it begin after a log index.
     ///
     /// # Errors
     /// When the location cannot be written to.
-    pub async fn restart_archive(&self, after: u64) -> Result<Span> {
-        self.note(Span::after(after)).await
+    pub async fn begin_after(&self, index: u64) -> Result<Span> {
+        self.note(Span::after(index)).await
     }
 
-    /// Archives the entries that follow a span, or the first of them, and returns it with those. A split becomes a gap.
+    /// Has it go on after entries that are lost.
     ///
     /// # Errors
     /// When the location cannot be written to.
-    pub async fn archive(&self, span: Span, mut entries: Vec<Committed>) -> Result<Span> {
+    pub async fn skip_to(&self, last: u64) -> Result<Span> {
+        let name = self.repository.name(GAPS, Gap { shard: self.shard, last }.name());
+        self.repository.location.put(&name, Vec::new()).await?;
+        self.begin_after(last).await
+    }
+
+    /// Archives the entries that follow a span, and returns it with those.
+    ///
+    /// # Errors
+    /// When the location cannot be written to.
+    pub async fn append(&self, span: Span, entries: Vec<Committed>) -> Result<Span> {
         let follows = entries.iter().zip(span.last + 1..).all(|(entry, at)| entry.index == at);
         assert!(follows && !entries.is_empty(), "the log is archived without gaps");
-        match entries.iter().position(|entry| split::slot_in(entry).is_some()) {
-            Some(0) => return self.restart_archive(span.last + 1).await,
-            before => entries.truncate(before.unwrap_or(usize::MAX)),
-        }
         let segment = Segment { first: span.last + 1, last: span.last + entries.len() as u64 };
         let fingerprint = entries.last().map(fingerprint);
         let entries = entries.into_iter().map(|it| Entry { command: it.command, term: it.term });
         let content = Entries { entries: entries.collect() }.encode_to_vec();
-        self.location.put(&self.name(LOG, segment.name()), content).await?;
-        self.note(Span { last: segment.last, fingerprint, ..span }).await
+        self.repository.location.put(&self.name(segment), content).await?;
+        self.note(Span { last: segment.last, fingerprint }).await
     }
 
     async fn note(&self, span: Span) -> Result<Span> {
-        self.location.put_json(&self.path(ARCHIVED), &span).await.map(|()| span)
+        let name = self.repository.path(&self.own(ARCHIVED));
+        self.repository.location.put_json(&name, &span).await.map(|()| span)
+    }
+
+    /// Removes the segments that have no entry after a log index.
+    pub(super) async fn prune(&self, index: u64) -> Result<()> {
+        let old = self.segments().await?.into_iter().filter(|segment| segment.last <= index);
+        self.repository.delete(&self.own(LOG), old.map(|segment| segment.name()).collect()).await
     }
 
     /// All segments, by their first entries.
     pub(super) async fn segments(&self) -> Result<Vec<Segment>> {
-        let mut segments: Vec<_> =
-            self.list(LOG).await?.iter().filter_map(|name| Segment::named(name)).collect();
+        let names = self.repository.list(&self.own(LOG)).await?;
+        let mut segments = Vec::from_iter(names.iter().filter_map(|name| Segment::named(name)));
         segments.sort();
         Ok(segments)
     }
 
     pub(super) async fn entries(&self, segment: Segment) -> Result<Vec<Committed>> {
-        let name = self.name(LOG, segment.name());
-        let decoded = Entries::decode(self.location.get(&name).await?).ok().map(|it| it.entries);
+        let (location, name) = (&self.repository.location, self.name(segment));
+        let decoded = Entries::decode(location.get(&name).await?).ok().map(|it| it.entries);
         let entries = decoded.filter(|it| it.len() as u64 == segment.last - segment.first + 1);
-        let entries = entries.ok_or_else(|| self.location.damaged(&name, "holds other entries"))?;
+        let entries = entries.ok_or_else(|| location.damaged(&name, "holds other entries"))?;
         let committed = |(Entry { command, term }, index)| Committed { index, term, command };
         Ok(entries.into_iter().zip(segment.first..).map(committed).collect())
     }
+
+    fn name(&self, segment: Segment) -> String {
+        self.repository.name(&self.own(LOG), segment.name())
+    }
+
+    /// A name below the folder of the cluster.
+    fn own(&self, name: &str) -> String {
+        self.shard
+            .first_slot()
+            .map_or_else(|| name.into(), |first| format!("shards/{first}/{name}"))
+    }
+}
+
+impl Gap {
+    pub(super) fn name(&self) -> String {
+        format!("{}-{}", self.shard, self.last)
+    }
+
+    fn named(name: &str) -> Option<Self> {
+        let (shard, last) = name.split_once('-')?;
+        Some(Self { shard: ShardId(shard.parse().ok()?), last: last.parse().ok()? })
+    }
+}
+
+/// Words that say whose log is meant, unless it is the one that every cluster has.
+pub(super) fn of_shard(shard: ShardId) -> String {
+    shard.first_slot().map(|first| format!(" of the shard from slot {first}")).unwrap_or_default()
 }
 
 impl Segment {
@@ -143,6 +234,11 @@ impl Segment {
         let segment = Self { first: first.parse().ok()?, last: last.parse().ok()? };
         (segment.first <= segment.last && segment.last < u64::MAX).then_some(segment)
     }
+}
+
+/// What cannot be read is empty here; whoever applies it says so.
+pub(super) fn decode(entry: &Committed) -> proto::log::v1::Entry {
+    entry.command.clone().and_then(|command| Message::decode(command).ok()).unwrap_or_default()
 }
 
 /// Those of the segments that go on after a log index, as far as they do without a gap.

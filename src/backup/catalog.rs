@@ -2,11 +2,12 @@
 //!
 //! All that schedule and retention need is in the names of objects, so one listing tells it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
 use std::str::FromStr;
 
+use raft::ShardId;
 use serde::{Deserialize, Serialize};
 use storage::SLOTS;
 
@@ -76,6 +77,12 @@ pub struct Part {
     /// Those that the shard had at that moment. A system shard that has split has none, and ends at 0.
     #[serde(default = "all_slots")]
     pub slots: Range<u16>,
+    /// The last entry of the shard's log that it holds.
+    #[serde(default)]
+    pub(super) index: u64,
+    /// Its log time.
+    #[serde(default)]
+    pub(super) time_ms: u64,
     /// Of its state, as `talus cluster digest` tells it.
     pub(super) digest: String,
     pub(super) files: Vec<StoredFile>,
@@ -161,16 +168,30 @@ impl Repository {
     pub async fn parts(&self, id: BackupId) -> Result<Vec<Part>> {
         let name = self.name(BACKUPS, id);
         let parts = match self.location.find_json(&name).await? {
-            Some(Manifest::Whole(part)) => vec![part],
+            Some(Manifest::Whole(part)) => vec![Part { index: id.index, ..part }],
             Some(Manifest::Split { parts }) => parts,
             None => return Err(self.location.damaged(&name, "missing")),
         };
         self.check_parts(id, &parts).map(|()| parts)
     }
 
+    /// The same, but none if the manifest is damaged: that is for whoever fetches the backup to find, and to note.
+    pub(super) async fn readable_parts(&self, id: BackupId) -> Result<Vec<Part>> {
+        match self.parts(id).await {
+            Err(Error::Damaged { .. }) => Ok(Vec::new()),
+            parts => parts,
+        }
+    }
+
+    /// The last log entry that a backup holds of each shard, as far as that can be read.
+    pub(super) async fn indexes(&self, id: BackupId) -> Result<BTreeMap<ShardId, u64>> {
+        let parts = self.readable_parts(id).await?;
+        let indexes = Part::by_shard(&parts).map(|(shard, part)| (shard, part.index));
+        Ok(indexes.chain([(ShardId::SYSTEM, id.index)]).collect())
+    }
+
     pub(super) fn check_parts(&self, id: BackupId, parts: &[Part]) -> Result<()> {
-        let follows = |end, part: &Part| (part.slots.start == end).then_some(part.slots.end);
-        let why = if parts.iter().try_fold(0, follows) != Some(SLOTS) {
+        let why = if !has_each_slot_once(parts.iter().map(|part| &part.slots)) {
             "does not have each slot once"
         } else if parts.iter().flat_map(|part| &part.files).any(|file| file.name.contains('/')) {
             "names a file outside of the backup"
@@ -205,6 +226,12 @@ impl Manifest {
 }
 
 impl Part {
+    /// All parts of a backup, each with its shard.
+    pub(super) fn by_shard(parts: &[Self]) -> impl Iterator<Item = (ShardId, &Self)> {
+        let others = parts.iter().skip(1).map(|part| ShardId::from_slot(part.slots.start));
+        [ShardId::SYSTEM].into_iter().chain(others).zip(parts)
+    }
+
     /// The size of some parts, with what they share with other backups.
     pub fn bytes(parts: &[Self]) -> u64 {
         let files = parts.iter().flat_map(|part| &part.files);
@@ -231,6 +258,11 @@ impl StoredFile {
     pub fn chunk_bytes(&self, number: u64) -> u64 {
         CHUNK_BYTES.min(self.bytes - number * CHUNK_BYTES)
     }
+}
+
+/// Whether ranges follow each other from the first slot to the last.
+pub(super) fn has_each_slot_once<'a>(mut ranges: impl Iterator<Item = &'a Range<u16>>) -> bool {
+    ranges.try_fold(0, |end, slots| (slots.start == end).then_some(slots.end)) == Some(SLOTS)
 }
 
 /// The backup that has written a manifest, a mark or a chunk.

@@ -92,7 +92,8 @@ impl Repository {
         }
         // Only now: opening a checkpoint changes its files.
         let store = open(&of.dir).await?;
-        Ok(Part { slots: store.slots(), digest: digest_of(&store, &of.dir).await?, files })
+        let (slots, digest) = (store.slots(), digest_of(&store, &of.dir).await?);
+        Ok(Part { slots, index: of.id.index, time_ms: store.log_time(), digest, files })
     }
 
     /// Makes a backup of its parts, or removes what there is of them if not all were written.

@@ -34,6 +34,11 @@ impl Meter {
         self.total.store(total, Relaxed);
     }
 
+    /// Makes the transfer longer by so many bytes.
+    pub(super) fn extend(&self, bytes: u64) {
+        self.total.fetch_add(bytes, Relaxed);
+    }
+
     /// Counts bytes that have passed another meter.
     pub fn count(&self, bytes: u64) {
         self.total.fetch_max(self.done.fetch_add(bytes, Relaxed) + bytes, Relaxed);

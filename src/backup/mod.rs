@@ -6,8 +6,10 @@
 //! LOCATION/CLUSTER/backups/ID                the manifest of a backup, written last
 //! LOCATION/CLUSTER/backups/ID.verified       what came of restoring it; or ID.damaged
 //! LOCATION/CLUSTER/files/ID.PART.NAME.N      a chunk of a file of a checkpoint; later backups share it
-//! LOCATION/CLUSTER/log/FIRST-LAST            log entries
+//! LOCATION/CLUSTER/log/FIRST-LAST            log entries of the system shard
 //! LOCATION/CLUSTER/archived                  how far those reach
+//! LOCATION/CLUSTER/shards/SLOT/…             the same two of the shard that begins at a slot
+//! LOCATION/CLUSTER/gaps/SHARD-INDEX          entries up to there were lost before they were archived
 //! ```
 //! A backup has a *part* for each shard: a checkpoint of one replica. Nothing here needs a cluster;
 //! `src/node/backup/` decides which node does what, and when.
@@ -18,16 +20,18 @@
 //! * A backup has no files but its own and those of the one before it, and counts only if no other was
 //!   finished meanwhile. So pruning needs no lock (`prune`).
 //! * Only committed entries are archived. They are the same at every node, so any may archive them, and twice.
-//! * The archive is that of the system shard, and has a gap where that splits: no replay gets to where the keys are elsewhere.
+//! * Each shard has an archive of its own. That of a child goes on from the entry by which its parent splits.
 //! * A restore gives the state that was asked for, or nothing.
 
 mod archive;
 mod catalog;
 mod create;
+mod flush;
 mod location;
 mod meter;
 mod plan;
 mod prune;
+mod replay;
 mod restore;
 mod schedule;
 mod seal;
@@ -41,7 +45,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 
-pub use archive::{SEGMENT_BYTES, Span};
+pub use archive::{Archive, Gap, SEGMENT_BYTES, Span};
 pub use catalog::{Backup, BackupId, Check, Part, Repository};
 pub use create::{Checkpoint, Draft};
 pub use location::Location;
@@ -49,7 +53,7 @@ pub use meter::Meter;
 pub use plan::{Plan, Target};
 pub use restore::Restored;
 pub use schedule::{Schedule, Task};
-pub use state::{Job, Known, Phase, State};
+pub use state::{Hold, Job, Known, Phase, State};
 
 /// Requests to a location at a time, by one backup or restore.
 const REQUESTS_MAX: usize = 4;

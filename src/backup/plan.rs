@@ -1,33 +1,44 @@
-//! From what is to be restored to how: which backup, and which entries of the archive after it.
+//! From what is to be restored to how: which backup, and for each of its parts which entries of that shard's archive.
 //!
-//! All that can be refused is refused here, before a byte of a backup is fetched.
+//! What can be refused is refused here, before a byte of a backup is fetched. Only of a shard that is born on the way it
+//! is known later: whether a split is void depends on the state.
+//!
+//! Invariants
+//! * No shard stops short of its goal where its archive is known to go further.
 
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use prost::Message;
-use proto::log::v1::{Entry, Item};
-use raft::Committed;
+use raft::ShardId;
 
-use super::archive::{Segment, chain, reach};
-use super::{Backup, BackupId, Check, Error, REQUESTS_MAX, Repository, Result, time_text};
-use crate::commands;
-
-/// A flush is looked for so long before one that may repeat it, in log time: far more than a write is tried for.
-const RETRIES_MS: u64 = 5 * 60 * 1000;
+use super::archive::{Segment, chain, decode, of_shard, reach};
+use super::{Archive, BackupId, Check, Error, Part, REQUESTS_MAX, Repository, Result, time_text};
+use crate::keyspace::split;
 
 /// Which state is wanted. By default it is the newest that the location has.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Target {
     /// The backup to begin with. If nothing else is said, it is the state.
     pub backup: Option<BackupId>,
-    /// The state after this log entry.
+    /// The state after this log entry, from before the first split.
     pub index: Option<u64>,
     /// The state at this log time.
     pub time_ms: Option<u64>,
-    /// The state just before the last FLUSHALL or FLUSHDB up to there.
+    /// The state just before the last FLUSHALL or FLUSHDB up to there, from before the first split.
     pub before_flush: bool,
+}
+
+/// How far each shard is replayed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Goal {
+    /// Not at all.
+    Backup,
+    /// To the end of its archive.
+    End,
+    Index(u64),
+    Time(u64),
 }
 
 /// How a state is restored.
@@ -35,11 +46,26 @@ pub struct Target {
 pub struct Plan {
     /// The backup to begin with.
     pub backup: BackupId,
-    /// The last entry that is applied to it.
+    pub(super) goal: Goal,
+    /// One for each of its parts.
+    pub(super) courses: Vec<Course>,
+}
+
+/// The entries that are applied to one shard.
+#[derive(Debug, Clone)]
+pub(super) struct Course {
+    pub shard: ShardId,
+    /// The entry before the first.
+    pub after: u64,
+    /// The last one.
     pub index: u64,
     /// What is applied in the place of that one: the requests in it that came before a flush.
-    pub(super) last: Option<Bytes>,
-    pub(super) segments: Vec<Segment>,
+    pub last: Option<Bytes>,
+    pub segments: Vec<Segment>,
+    /// See [`Restored::is_open`](super::Restored::is_open).
+    pub is_open: bool,
+    /// It leads to a time, and past an entry that splits.
+    splits: bool,
 }
 
 impl Repository {
@@ -48,58 +74,88 @@ impl Repository {
     /// # Errors
     /// When it is in no backup and the archive does not lead there, or the location fails.
     pub async fn plan(&self, target: Target) -> Result<Plan> {
-        // Only this shows that the last segments are missing. It is written after them, so it is read before.
-        let noted = self.archived().await.ok().flatten().map(|span| span.last);
-        let (backups, segments) = (self.usable(target.backup).await?, self.segments().await?);
-        if let Some(plan) = self.plan_with_shards(target, &backups).await? {
-            return Ok(plan);
-        }
-        let ends = segments.iter().map(|it| it.last).chain(backups.iter().map(|it| it.index));
-        let index = match target {
-            Target { index: Some(index), .. } => index,
-            Target { time_ms: Some(time), .. } => self.index_at(time, &backups, &segments).await?,
-            Target { backup: Some(backup), before_flush: false, .. } => backup.index,
-            _ => ends.chain(noted).max().unwrap_or(0),
+        let backups = self.usable(target.backup).await?;
+        let goal = match target {
+            Target { index: Some(index), .. } => Goal::Index(index),
+            Target { time_ms: Some(time), .. } => Goal::Time(time),
+            Target { backup: Some(_), before_flush: false, .. } => Goal::Backup,
+            _ => Goal::End,
         };
-        let (index, last) = match target.before_flush {
-            true => self.last_flush(index, &segments).await.map(|(at, rest)| (at, Some(rest)))?,
-            false => (index, None),
-        };
-        let fits = |it: &&BackupId| it.index < index || (it.index == index && last.is_none());
-        let backup = backups.iter().filter(fits).max_by_key(|it| it.index);
-        let backup = *backup.ok_or_else(|| too_early(&format!("log index {index}")))?;
-        if self.is_split(backup).await? {
-            return Err(has_shards(backup));
-        }
-        let reached = reach(&segments, backup.index);
-        if reached < index {
-            return Err(out_of_reach(&format!("log index {index}"), backup, reached));
-        }
-        let mut segments = chain(&segments, backup.index);
-        segments.retain(|segment| segment.first <= index && backup.index < index);
-        Ok(Plan { backup, index, last, segments })
-    }
-
-    /// The plan if the newest backup, or the newest up to a time, has shards: it is that backup, and no other state.
-    async fn plan_with_shards(&self, target: Target, backups: &[BackupId]) -> Result<Option<Plan>> {
-        let is_early = |it: &&BackupId| target.time_ms.is_none_or(|time| it.time_ms <= time);
-        let Some(&backup) = backups.iter().rfind(is_early) else { return Ok(None) };
-        match target {
-            // That may be from before the first split.
-            Target { index: Some(_), .. } => Ok(None),
-            _ if !self.is_split(backup).await? => Ok(None),
-            Target { time_ms: Some(_), .. } => Err(has_shards(backup)),
-            Target { before_flush: true, .. } => Err(has_shards(backup)),
-            _ => Ok(Some(Plan { backup, index: backup.index, last: None, segments: Vec::new() })),
+        match target.before_flush {
+            true => self.plan_before_flush(goal, backups).await,
+            false => self.plan_to(goal, &backups).await,
         }
     }
 
-    /// Whether a backup has shards. That it is damaged is for whoever fetches it to find, and to note.
-    async fn is_split(&self, backup: BackupId) -> Result<bool> {
-        match self.parts(backup).await {
-            Err(Error::Damaged { .. }) => Ok(false),
-            parts => Ok(parts?.len() > 1),
+    async fn plan_to(&self, goal: Goal, backups: &[BackupId]) -> Result<Plan> {
+        let (backup, parts) = self.newest_before(goal, backups).await?;
+        if parts.len() > 1 && matches!(goal, Goal::Index(_)) {
+            return Err(no_one_index());
         }
+        let courses = stream::iter(Part::by_shard(&parts))
+            .map(async |(shard, part)| self.archive(shard).course(backup, part.index, goal).await);
+        let courses: Vec<_> = courses.buffered(REQUESTS_MAX).try_collect().await?;
+        let plan = Plan { backup, goal, courses };
+        plan.check_is_passed(plan.courses.iter().map(|it| it.is_open && !it.splits))?;
+        Ok(plan)
+    }
+
+    async fn plan_before_flush(&self, bound: Goal, mut backups: Vec<BackupId>) -> Result<Plan> {
+        let index = match bound {
+            Goal::Index(index) => Some(index),
+            _ => match &self.plan_to(bound, &backups).await? {
+                Plan { backup, courses, .. } if courses.is_empty() => Some(backup.index),
+                Plan { courses, .. } => (courses.len() == 1).then_some(courses[0].index),
+            },
+        };
+        let flush = match index {
+            Some(index) => self.archive(ShardId::SYSTEM).last_flush(index).await?,
+            None => None,
+        };
+        let unsplit = self.last_unsplit().await?;
+        let Some(flush) = flush.filter(|it| it.index <= unsplit) else {
+            return Err(self.no_one_flush().await);
+        };
+        backups.retain(|backup| backup.index < flush.index);
+        let mut plan = self.plan_to(Goal::Index(flush.index), &backups).await?;
+        plan.courses.iter_mut().for_each(|it| it.last = Some(flush.before.encode_to_vec().into()));
+        Ok(plan)
+    }
+
+    /// Every flush comes to the first shard, which so tells about when the last one was.
+    async fn no_one_flush(&self) -> Error {
+        let archive = self.archive(ShardId::from_slot(0));
+        let found = async { archive.last_flush(archive.span().await.ok()??.last).await.ok()? };
+        let told = |ms| format!("; the first shard was last flushed at {}", time_text(ms));
+        let when = found.await.map(|flush| told(flush.before.now_ms)).unwrap_or_default();
+        Error::OutOfReach(format!(
+            "each shard is flushed by itself, so name a moment before all of them by --to-time{when}"
+        ))
+    }
+
+    /// The newest backup of which no part is beyond a goal.
+    async fn newest_before(&self, goal: Goal, all: &[BackupId]) -> Result<(BackupId, Vec<Part>)> {
+        let is_early = |index, time_ms| match goal {
+            Goal::Index(last) => index <= last,
+            Goal::Time(last) => time_ms <= last,
+            Goal::Backup | Goal::End => true,
+        };
+        for id in all.iter().rev().filter(|id| is_early(id.index, id.time_ms)) {
+            let parts = self.readable_parts(*id).await?;
+            // Its parts were taken after it had got its name.
+            if parts.iter().all(|part| is_early(id.index, part.time_ms)) {
+                return Ok((*id, parts));
+            }
+        }
+        Err(Error::OutOfReach(format!("no backup is early enough for {}", goal.text())))
+    }
+
+    /// Whether the cluster has split, as far as that has left anything here.
+    ///
+    /// # Errors
+    /// When the location cannot be read.
+    pub async fn has_shards(&self) -> Result<bool> {
+        Ok(self.archive(ShardId::from_slot(0)).span().await?.is_some())
     }
 
     /// The log indexes that can be restored to, in order. None are from after the first split.
@@ -107,17 +163,25 @@ impl Repository {
     /// # Errors
     /// When the location cannot be read.
     pub async fn restorable(&self) -> Result<Vec<RangeInclusive<u64>>> {
-        let (mut backups, segments) = (self.backups().await?, self.segments().await?);
+        let (mut backups, mut ranges) = (self.backups().await?, Vec::new());
+        let segments = self.archive(ShardId::SYSTEM).segments().await?;
+        let unsplit = self.last_unsplit().await?;
         backups.retain(|backup| backup.check != Check::Damaged);
         backups.sort_by_key(|backup| backup.id.index);
-        let mut ranges = Vec::new();
-        for Backup { id, .. } in backups {
-            if !self.is_split(id).await? {
-                ranges.push(id.index..=reach(&segments, id.index));
+        for id in backups.iter().map(|backup| backup.id) {
+            if self.readable_parts(id).await?.len() <= 1 {
+                ranges.push(id.index..=reach(&segments, id.index).min(unsplit));
             }
         }
         ranges.dedup_by_key(|range| *range.end());
         Ok(ranges)
+    }
+
+    /// The last log index before the first split, by where the archive of its child begins. If that lacks its beginning it
+    /// is too high, and the replay finds the split.
+    async fn last_unsplit(&self) -> Result<u64> {
+        let segments = self.archive(ShardId::from_slot(0)).segments().await?;
+        Ok(segments.first().map_or(u64::MAX, |it| it.first.saturating_sub(2)))
     }
 
     /// The backup that is named, or else all that are not known to be damaged.
@@ -130,107 +194,97 @@ impl Repository {
         }
         Ok(backups.iter().map(|backup| backup.id).collect())
     }
+}
 
-    /// The entry before the first one of a later time.
-    async fn index_at(&self, time_ms: u64, backups: &[BackupId], all: &[Segment]) -> Result<u64> {
-        let backup = backups.iter().rfind(|backup| backup.time_ms <= time_ms);
-        let backup = *backup.ok_or_else(|| too_early(&time_text(time_ms)))?;
-        let read = stream::iter(chain(all, backup.index)).map(|segment| self.entries(segment));
-        let mut read = read.buffered(REQUESTS_MAX);
+impl Archive {
+    /// The way to a goal from the state after a log index, which a backup has or leads to.
+    pub(super) async fn course(&self, backup: BackupId, after: u64, goal: Goal) -> Result<Course> {
+        let (shard, segments) = (self.shard, Vec::new());
+        let mut course = Course {
+            shard,
+            after,
+            index: after,
+            last: None,
+            segments,
+            is_open: false,
+            splits: false,
+        };
+        let end = if goal == Goal::Backup { after } else { self.lengthen(&mut course).await? };
+        let wanted = match goal {
+            Goal::Index(index) => index,
+            Goal::Time(time) => self.index_at(time, &mut course).await?.unwrap_or(end),
+            Goal::Backup | Goal::End => end,
+        };
+        if course.index < wanted {
+            let goal = if goal == Goal::End { Goal::Index(wanted) } else { goal };
+            return Err(out_of_reach(backup, &course, goal));
+        }
+        course.segments.retain(|segment| segment.first <= wanted && after < wanted);
+        Ok(Course { index: wanted, ..course })
+    }
+
+    /// Has a course go as far as the segments do without a gap. Returns the last entry that the archive should have.
+    async fn lengthen(&self, course: &mut Course) -> Result<u64> {
+        // Only this shows that the last segments are missing. It is written after them, so it is read before.
+        let noted = self.noted().await?.map(|span| span.last);
+        let all = self.segments().await?;
+        (course.segments, course.index) = (chain(&all, course.after), reach(&all, course.after));
+        course.is_open = noted.is_none() && all.is_empty();
+        Ok(all.iter().map(|it| it.last).chain(noted).fold(course.after, u64::max))
+    }
+
+    /// The entry before the first one of a later time, if the segments of a course have one. Tells that what it has seen.
+    async fn index_at(&self, time_ms: u64, course: &mut Course) -> Result<Option<u64>> {
+        let read = stream::iter(course.segments.clone()).map(|segment| self.entries(segment));
+        let (mut read, after) = (read.buffered(REQUESTS_MAX), course.after);
         while let Some(entries) = read.try_next().await? {
-            let is_later = |entry: &&Committed| decode(entry).now_ms > time_ms;
-            if let Some(later) = entries.iter().find(is_later) {
-                return Ok(later.index - 1);
-            }
-        }
-        // Whether nothing was written until then, or it was not archived, nobody can tell.
-        Err(out_of_reach(&time_text(time_ms), backup, reach(all, backup.index)))
-    }
-
-    /// The last entry up to `index` with a flush, and what it has before its first one.
-    async fn last_flush(&self, index: u64, all: &[Segment]) -> Result<(u64, Bytes)> {
-        let mut segments = Vec::from_iter(all.iter().copied().filter(|it| it.first <= index));
-        segments.sort_by_key(|segment| std::cmp::Reverse(segment.last));
-        // A gap may hide a later flush than any before it.
-        let mut lacking = index;
-        segments.retain(|segment| {
-            let adjoins = segment.last >= lacking;
-            lacking = if adjoins { lacking.min(segment.first.saturating_sub(1)) } else { lacking };
-            adjoins
-        });
-        let mut read = stream::iter(segments).map(|it| self.entries(it)).buffered(REQUESTS_MAX);
-        let mut last: Option<Flush> = None;
-        'search: while let Some(entries) = read.try_next().await? {
-            // The first entry of a leader has no time.
-            let timed = entries.iter().rev().filter(|it| it.index <= index && it.command.is_some());
-            for committed in timed {
-                let entry = decode(committed);
-                if last.as_ref().is_some_and(|it| entry.now_ms + RETRIES_MS < it.before.now_ms) {
-                    break 'search;
+            for entry in entries.iter().filter(|entry| entry.index > after) {
+                if decode(entry).now_ms > time_ms {
+                    return Ok(Some(entry.index - 1));
                 }
-                let flush = Flush::first_in(committed.index, entry);
-                let counts = |flush: &Flush| last.as_ref().is_none_or(|it| it.repeats(flush));
-                last = flush.filter(counts).or(last);
+                course.splits |= split::slot_in(entry).is_some();
             }
         }
-        let last = last.ok_or_else(|| {
-            Error::OutOfReach(format!(
-                "the archive lacks log index {lacking}, and has no FLUSHALL or FLUSHDB after it up to {index}"
-            ))
-        })?;
-        Ok((last.index, last.before.encode_to_vec().into()))
+        course.is_open = true;
+        Ok(None)
     }
 }
 
-/// A request in the log to flush.
-struct Flush {
-    index: u64,
-    /// Its entry up to it. A transaction is left out as a whole.
-    before: Entry,
-    /// The same whenever it is sent.
-    sender: Option<(u64, u64, u64)>,
-}
-
-impl Flush {
-    fn first_in(index: u64, mut entry: Entry) -> Option<Self> {
-        let mut batches = entry.batches.iter().enumerate();
-        let (batch, item) =
-            batches.find_map(|(at, it)| Some((at, it.items.iter().position(flushes)?)))?;
-        let sender = entry.batches[batch].origin.map(|it| (it.node, it.incarnation, it.sequence));
-        entry.batches.truncate(batch + 1);
-        entry.batches[batch].items.truncate(item);
-        Some(Self { index, before: entry, sender })
-    }
-
-    /// Whether it is an earlier one, sent again after a change of leader. Only before the first is the data sure to be there.
-    fn repeats(&self, earlier: &Self) -> bool {
-        earlier.index < self.index && self.sender.is_some() && self.sender == earlier.sender
+impl Plan {
+    /// Fails if all shards end before its time. An idle one has no later entry, so it has to do that another shows the time has passed.
+    pub(super) fn check_is_passed(&self, mut open: impl Iterator<Item = bool>) -> Result<()> {
+        let is_by_time = matches!(self.goal, Goal::Time(_)) && !self.courses.is_empty();
+        match !is_by_time || open.any(|is_open| !is_open) {
+            true => Ok(()),
+            false => Err(Error::OutOfReach(format!(
+                "after backup {} the archive has no entry that is later than {}",
+                self.backup,
+                self.goal.text()
+            ))),
+        }
     }
 }
 
-/// What cannot be read is empty here; whoever applies it says so.
-fn decode(entry: &Committed) -> Entry {
-    entry.command.clone().and_then(|command| Entry::decode(command).ok()).unwrap_or_default()
+impl Goal {
+    fn text(self) -> String {
+        match self {
+            Self::Index(index) => format!("log index {index}"),
+            Self::Time(time_ms) => time_text(time_ms),
+            Self::Backup | Self::End => "the newest state".into(),
+        }
+    }
 }
 
-fn flushes(item: &Item) -> bool {
-    let mut rows = item.requests.iter().filter_map(|it| commands::resolve(&it.args).ok());
-    rows.any(|row| ["flushall", "flushdb"].contains(&row.name))
+pub(super) fn no_one_index() -> Error {
+    let why = "each shard has a log of its own, so from the first split on an index names no state";
+    Error::OutOfReach(format!("{why}: use --to-time"))
 }
 
-pub(super) fn has_shards(backup: BackupId) -> Error {
+fn out_of_reach(backup: BackupId, reached: &Course, wanted: Goal) -> Error {
     Error::OutOfReach(format!(
-        "the log of a cluster with shards is not archived, so it is restored to no other state than that of a \
-         backup, such as {backup}"
-    ))
-}
-
-fn too_early(wanted: &str) -> Error {
-    Error::OutOfReach(format!("no backup is early enough for {wanted}"))
-}
-
-fn out_of_reach(wanted: &str, backup: BackupId, reached: u64) -> Error {
-    Error::OutOfReach(format!(
-        "after backup {backup} the archive reaches log index {reached}, which is before {wanted}"
+        "after backup {backup} the archive{} reaches log index {}, which is before {}",
+        of_shard(reached.shard),
+        reached.index,
+        wanted.text()
     ))
 }

@@ -6,12 +6,12 @@
 
 use std::collections::BTreeSet;
 
-use super::archive::LOG;
+use super::archive::{GAPS, Gap};
 use super::catalog::{BACKUPS, FILES, owner_of};
 use super::{Backup, Check, Repository, Result};
 
 impl Repository {
-    /// Keeps so many verified backups, all that came after the oldest of these, and the log from there on.
+    /// Keeps so many verified backups, all that came after the oldest of these, and the log of each shard from there on.
     ///
     /// # Errors
     /// When the location fails. The next time the rest is done.
@@ -29,9 +29,24 @@ impl Repository {
         unused.retain(|it| !used.contains(it) && owner_of(it).is_some_and(|id| id < newest.id));
         self.delete(FILES, unused).await?;
 
-        let first = kept.iter().map(|backup| backup.id.index).min();
-        let segments = self.segments().await?.into_iter().filter(|it| Some(it.last) <= first);
-        self.delete(LOG, segments.map(|segment| segment.name()).collect()).await
+        self.prune_archives(kept).await
+    }
+
+    /// A shard that some backup lacks is born in the replay of that, and so needs all of its log.
+    async fn prune_archives(&self, kept: &[Backup]) -> Result<()> {
+        let mut held = Vec::new();
+        for backup in kept {
+            held.push(self.indexes(backup.id).await?);
+        }
+        let by_all = |shard| held.iter().map(|it| it.get(&shard).copied()).min().flatten();
+        for shard in held.iter().take(1).flat_map(|it| it.keys().copied()).collect::<Vec<_>>() {
+            if let Some(index) = by_all(shard) {
+                self.archive(shard).prune(index).await?;
+            }
+        }
+        let mut gaps = self.gaps().await?;
+        gaps.retain(|gap| Some(gap.last) <= by_all(gap.shard));
+        self.delete(GAPS, gaps.iter().map(Gap::name).collect()).await
     }
 
     async fn chunks_of(&self, backups: &[Backup], newest: &Backup) -> Result<BTreeSet<String>> {

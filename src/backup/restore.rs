@@ -1,35 +1,43 @@
-//! Restoring: the files of a backup, checked by the digest of their state; then entries of the archive,
-//! applied by the keyspace as they were at first.
+//! Restoring: the files of each part of a backup, checked by the digest of their state; then its `replay`.
+//!
+//! Invariants
+//! * The shards that are restored have each slot once.
 
 use std::fs::{DirBuilder, File};
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::{DirBuilderExt, FileExt};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt, stream};
-use raft::{Committed, StateMachine, detached_record, sync_dir};
+use raft::sync_dir;
 use storage::{Options, SLOTS, Shared, Store};
 use tokio::time::sleep;
 
-use super::catalog::{BACKUPS, CHUNK_BYTES, FILES, Part, StoredFile};
-use super::plan::has_shards;
+use super::catalog::{BACKUPS, CHUNK_BYTES, FILES, Part, StoredFile, has_each_slot_once};
+use super::replay::{Replay, home_of};
 use super::{BackupId, Error, Meter, Plan, REQUESTS_MAX, Repository, Result, on_disk};
 use crate::commands::DATABASES;
 use crate::config::Disk;
 use crate::identity::Seed;
-use crate::keyspace::{Home, Keyspace, level};
+use crate::keyspace::level;
 
 /// For a store that is read once; a node takes it on top of its own.
 const DIGEST_MEMORY_BYTES: usize = 16 << 20;
-const REPLAY_MEMORY_BYTES: usize = 256 << 20;
 /// Between two looks at work that tells nobody.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// A state that was restored.
+/// The state of a shard that was restored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Restored {
+    /// Its slots.
+    pub slots: Range<u16>,
+    /// The last log entry that it holds.
+    pub index: u64,
+    /// Its archive ends before the time that was asked for, or there is none: it was idle, or its last writes are not there.
+    pub is_open: bool,
     /// Its log time, in milliseconds since 1970.
     pub time_ms: u64,
     /// Its keys, in all databases.
@@ -39,29 +47,38 @@ pub struct Restored {
 }
 
 impl Repository {
-    /// Restores each part of a backup into a seed. Unless it `keeps` them, each makes room for the next.
+    /// Carries a plan out in a seed, and returns the shards by their slots. Unless it `keeps` them, each makes room for
+    /// the next, and all of the backup is fetched even if the replay fails.
     ///
     /// # Errors
-    /// [`Error::Damaged`] if the fault is the backup's.
-    pub async fn fetch(
+    /// Outside those of the backup, [`Error::Damaged`] if the fault is its own. Inside those of the replay.
+    pub async fn restore(
         &self,
-        id: BackupId,
+        plan: &Plan,
         seed: &Seed,
         keeps: bool,
         meter: &Meter,
-    ) -> Result<Vec<Restored>> {
-        let (parts, mut restored) = (self.parts(id).await?, Vec::new());
-        let (bytes, keeps) = (Part::bytes(&parts), keeps || parts.len() == 1);
+    ) -> Result<Result<Vec<Restored>>> {
+        let parts = self.parts(plan.backup).await?;
+        let (bytes, mut restored) = (Part::bytes(&parts), Ok(Vec::new()));
         on_disk(&seed.dir(), move |dir| check_room(dir, if keeps { bytes } else { 0 })).await?;
         meter.begin(bytes);
-        for (place, part) in parts.iter().enumerate() {
-            let dir = if place == 0 { seed.store_dir() } else { seed.shard_dir(part.slots.start) };
-            restored.push(self.fetch_part(id, part, &dir, 0, meter).await?);
-            if !keeps {
-                on_disk(&dir, |dir| std::fs::remove_dir_all(dir)).await?;
+        let replay = Replay { repository: self, plan, seed, keeps, meter };
+        for (part, course) in parts.iter().zip(&plan.courses) {
+            let dir = replay.store_dir(course.shard);
+            let home = home_of(dir.clone());
+            on_disk(&home, |home| std::fs::create_dir_all(home)).await?;
+            let fetched = self.fetch_part(plan.backup, part, &dir, 0, meter).await?;
+            on_disk(&home, sync_dir).await?;
+            if let Ok(earlier) = restored {
+                restored = replay.part(course, fetched).await.map(|more| [earlier, more].concat());
             }
+            if keeps && restored.is_err() {
+                break;
+            }
+            replay.make_room(course.shard).await?;
         }
-        Ok(restored)
+        Ok(restored.and_then(|shards| whole(plan, shards)))
     }
 
     /// Restores a part into a directory that does not exist yet, and compares it with the original. So many bytes of
@@ -95,61 +112,6 @@ impl Repository {
         Err(self.location.damaged(&self.name(BACKUPS, id), why))
     }
 
-    /// Applies the archive to the backup of a plan, which was [fetched](Self::fetch) into a seed with this outcome.
-    ///
-    /// # Errors
-    /// When the archive is damaged or cannot be read, or the disk is full.
-    pub async fn replay(
-        &self,
-        plan: &Plan,
-        seed: &Seed,
-        fetched: Vec<Restored>,
-        meter: &Meter,
-    ) -> Result<Vec<Restored>> {
-        if plan.segments.is_empty() {
-            return Ok(fetched);
-        } else if fetched.len() > 1 {
-            return Err(has_shards(plan.backup));
-        }
-        let dir = &seed.dir();
-        let options = Options { waits_for_room: false, ..Options::default() };
-        let home = Home::new(dir.clone(), options, Shared::new(REPLAY_MEMORY_BYTES));
-        let keyspace = on_disk(dir, |_| Keyspace::open(home)).await?;
-        let store = keyspace.current().load_full();
-        let replayed = async {
-            self.apply(plan, keyspace, dir, meter).await?;
-            Restored::of(&store, dir).await
-        };
-        let restored = replayed.await;
-        let closed = on_disk(dir, move |_| store.close()).await;
-        let restored = restored?;
-        closed.map(|()| vec![restored])
-    }
-
-    async fn apply(
-        &self,
-        plan: &Plan,
-        mut keyspace: Keyspace,
-        dir: &Path,
-        meter: &Meter,
-    ) -> Result<()> {
-        let read = stream::iter(plan.segments.clone()).map(|segment| self.entries(segment));
-        let (mut read, mut applied) = (read.buffered(REQUESTS_MAX), plan.backup.index);
-        meter.begin(0);
-        while let Some(mut entries) = read.try_next().await? {
-            let commands = entries.iter().flat_map(|entry| &entry.command);
-            meter.pass(commands.map(|command| command.len() as u64).sum()).await;
-            entries.retain(|entry| (applied + 1..=plan.index).contains(&entry.index));
-            applied += entries.len() as u64;
-            if let Some(last) = entries.last_mut().filter(|_| applied == plan.index) {
-                last.command = plan.last.clone().or(last.command.take());
-            }
-            keyspace = on_disk(dir, move |_| apply_all(keyspace, &entries)).await?;
-        }
-        assert_eq!(applied, plan.index, "the segments of a plan lead to its index");
-        Ok(())
-    }
-
     async fn download(&self, file: &StoredFile, path: &Path, meter: &Meter) -> Result<()> {
         let target = Arc::new(on_disk(path, |path| File::create_new(path)).await?);
         let chunks = stream::iter(file.chunks()).map(|number| {
@@ -166,16 +128,28 @@ impl Repository {
 }
 
 impl Restored {
-    async fn of(store: &Arc<Store>, dir: &Path) -> Result<Self> {
+    pub(super) async fn of(store: &Arc<Store>, dir: &Path) -> Result<Self> {
         let (digest, time_ms) = (digest_of(store, dir).await?, store.log_time());
-        let store = Arc::clone(store);
+        let index = store.applied().as_ref().map_or(Ok(0), raft::applied_index);
+        let index = index.map_err(|why| Error::local(dir, why))?;
+        let (slots, store) = (store.slots(), Arc::clone(store));
         // Just after a split its figures include the keys of its neighbour.
         let count = move |_: &Path| {
             let keys = (0..DATABASES).map(|db| store.view(db, 0).own_key_count());
             keys.sum::<storage::Result<u64>>()
         };
-        Ok(Self { time_ms, keys: on_disk(dir, count).await?, digest })
+        Ok(Self { slots, index, is_open: false, time_ms, keys: on_disk(dir, count).await?, digest })
     }
+}
+
+/// The shards in order, if they are the state that a plan is for.
+fn whole(plan: &Plan, mut shards: Vec<Restored>) -> Result<Vec<Restored>> {
+    shards.sort_by_key(|shard| (shard.slots.start, shard.slots.end));
+    if !has_each_slot_once(shards.iter().map(|shard| &shard.slots)) {
+        let why = format!("backup {} does not lead to shards with each slot once", plan.backup);
+        return Err(Error::OutOfReach(why));
+    }
+    plan.check_is_passed(shards.iter().map(|shard| shard.is_open)).map(|()| shards)
 }
 
 fn create_with_room(dir: &Path, bytes: u64) -> io::Result<()> {
@@ -189,14 +163,6 @@ fn check_room(dir: &Path, bytes: u64) -> io::Result<()> {
         Some(free) => Err(io::Error::other(format!("{bytes} bytes are needed, {free} are free"))),
         None => Ok(()),
     }
-}
-
-fn apply_all(mut keyspace: Keyspace, mut entries: &[Committed]) -> io::Result<Keyspace> {
-    while !entries.is_empty() {
-        let record = |count: usize| detached_record(entries[count - 1].index);
-        entries = &entries[keyspace.apply(entries, &record)?.len()..];
-    }
-    Ok(keyspace)
 }
 
 /// The store in a directory, to be read once.

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Backup, BackupId, Check, Repository, Result, Span};
+use super::{Backup, BackupId, Check, Repository, Result};
 
 const SCHEDULE: &str = "schedule";
 
@@ -50,11 +50,10 @@ impl Repository {
 }
 
 impl Schedule {
-    /// What is to be done now, given the newest backup and the archive.
-    pub fn due(&self, newest: Option<Backup>, archived: Option<Span>, now_ms: u64) -> Option<Task> {
+    /// What is to be done now, given the newest backup and whether the archive goes on from that.
+    pub fn due(&self, newest: Option<Backup>, goes_on: bool, now_ms: u64) -> Option<Task> {
         let is_current = |Backup { id, .. }: &Backup| {
-            now_ms.saturating_sub(id.time_ms) / 1000 < self.every_s
-                && archived.is_some_and(|span| id.index >= span.after)
+            now_ms.saturating_sub(id.time_ms) / 1000 < self.every_s && goes_on
         };
         match newest.filter(is_current) {
             None | Some(Backup { check: Check::Damaged, .. }) => Some(Task::Create),

@@ -1,16 +1,23 @@
 //! What a node knows about the backups of its cluster, and which one it is working on.
 
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use utoipa::ToSchema;
 
-use super::{Backup, Check, Error, Location, Meter, Schedule, Span, time_text};
+use super::archive::of_shard;
+use super::{Backup, Check, Error, Gap, Location, Meter, Schedule, Span, time_text};
 
 /// An archive that is further behind is worth a warning.
 const LAG_MAX_MS: u64 = 60_000;
+
+/// An archive that works has an entry by then.
+const ARCHIVED_WITHIN: Duration = Duration::from_secs(10);
+/// Between two looks at how far it is.
+const PAUSE: Duration = Duration::from_millis(50);
 
 const LOOK: &str = "see whether `talus backup list` works at that node";
 const CREATE: &str = "talus backup create";
@@ -39,14 +46,43 @@ pub struct Known {
     pub backups: Option<Vec<Backup>>,
     /// Why they could not be listed.
     pub list_error: Option<Error>,
-    /// The archive.
+    /// A gap that the newest of them does not make up for.
+    pub gap: Option<Gap>,
+    /// The archive of the system shard.
     pub archived: Option<Span>,
     /// It needs the log after this index, or will if a first backup is being taken.
     pub needed_after: u64,
-    /// It has all that this node had applied at this time.
+    /// The archives have all that this node had applied at this time, in any shard.
     pub archived_ms: Option<u64>,
-    /// Why the archive could not be read or written.
+    /// Why an archive could not be read or written.
     pub archive_error: Option<Error>,
+}
+
+/// What a replica keeps of its log for the archive. At first nothing.
+#[derive(Default)]
+pub struct Hold {
+    pin: Mutex<Option<Box<dyn Send + Sync>>>,
+    archived: Mutex<Option<u64>>,
+}
+
+impl Hold {
+    /// Holds another pin of the log, and notes the last index that is archived, unless there is no archive.
+    pub fn set(&self, pin: impl Send + Sync + 'static, archived: Option<u64>) {
+        *self.pin.lock() = Some(Box::new(pin));
+        *self.archived.lock() = archived;
+    }
+
+    /// Returns when the archive has an entry, or should have; at once if there is none.
+    pub async fn await_archive(&self, index: u64) {
+        let lacks = || self.archived.lock().is_some_and(|last| last < index);
+        let archived = async {
+            while lacks() {
+                tokio::time::sleep(PAUSE).await;
+            }
+        };
+        // A location that fails holds nothing up for good.
+        let _ = tokio::time::timeout(ARCHIVED_WITHIN, archived).await;
+    }
 }
 
 /// The work of one node on one backup.
@@ -132,13 +168,12 @@ impl Known {
     }
 
     fn gap(&self) -> Option<String> {
-        let (after, newest) = (self.archived?.after, self.newest()?);
-        (newest.id.index < after).then(|| {
-            format!(
-                "the archive of the log has a gap up to index {after}: nothing later can be \
-                 restored before the next backup; {CREATE}"
-            )
-        })
+        let Gap { shard, last } = self.gap?;
+        Some(format!(
+            "the archive of the log{} has a gap up to index {last}: nothing later can be \
+             restored before the next backup; {CREATE}",
+            of_shard(shard)
+        ))
     }
 
     fn overdue(&self, now_ms: u64) -> Option<String> {

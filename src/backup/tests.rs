@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use bytes::Bytes;
 use prost::Message;
 use proto::log::v1::{Batch, Entry, Item, Origin, Request};
-use raft::{Committed, StateMachine, detached_record};
+use raft::{Committed, ShardId, StateMachine, detached_record};
 use storage::{Options, Shared};
 
 use super::archive::LOG;
@@ -81,21 +81,27 @@ impl World {
     }
 
     async fn fetch(&self, id: BackupId) -> Result<Vec<Restored>> {
-        self.repository.fetch(id, &Seed::begin(&self.scratch()).unwrap(), true, &unlimited()).await
+        self.shards(Target { backup: Some(id), ..Target::default() }).await
+    }
+
+    async fn shards(&self, target: Target) -> Result<Vec<Restored>> {
+        let (plan, seed) =
+            (self.repository.plan(target).await?, Seed::begin(&self.scratch()).unwrap());
+        self.repository.restore(&plan, &seed, true, &unlimited()).await?
+    }
+
+    fn archived(&self) -> Archive {
+        self.repository.archive(ShardId::SYSTEM)
     }
 
     async fn archive(&self, first: u64, last: u64) {
         let entries = self.log[first as usize - 1..last as usize].to_vec();
-        self.repository.archive(Span::after(first - 1), entries).await.unwrap();
+        self.archived().append(Span::after(first - 1), entries).await.unwrap();
     }
 
     /// Log index and keys of what is restored.
     async fn restore(&self, target: Target) -> Result<(u64, u64)> {
-        let (plan, meter) = (self.repository.plan(target).await?, unlimited());
-        let seed = Seed::begin(&self.scratch()).unwrap();
-        let fetched = self.repository.fetch(plan.backup, &seed, true, &meter).await?;
-        let restored = self.repository.replay(&plan, &seed, fetched, &meter).await?;
-        Ok((plan.index, restored[0].keys))
+        self.shards(target).await.map(|shards| (shards[0].index, shards[0].keys))
     }
 
     async fn ids(&self) -> Vec<BackupId> {
@@ -169,7 +175,7 @@ async fn no_earlier_state_is_taken_for_one_whose_segment_is_missing() {
         world.write(&[line]);
         world.archive(index, index).await;
     }
-    let (repository, segments) = (&world.repository, world.repository.segments().await.unwrap());
+    let (repository, segments) = (&world.repository, world.archived().segments().await.unwrap());
     let is_refused = async |it| matches!(repository.plan(it).await, Err(Error::OutOfReach(_)));
     repository.delete(LOG, vec![segments[2].name()]).await.unwrap();
     assert!(is_refused(Target { before_flush: true, ..Target::default() }).await);
@@ -188,8 +194,43 @@ async fn the_archive_goes_on_without_the_note_of_its_end() {
     let note = world.dir.path().join("backups/c/archived");
     for lose in [|note| std::fs::write(note, "noise"), std::fs::remove_file] {
         lose(note.clone()).unwrap();
-        assert_eq!(world.repository.archived().await, Ok(Some(Span { last: 2, ..Span::after(1) })));
+        assert_eq!(world.archived().span().await, Ok(Some(Span::after(2))));
     }
+}
+
+#[tokio::test]
+async fn a_split_that_was_void_bears_no_child_in_a_replay() {
+    let mut world = World::new();
+    world.write(&["SET a x"]);
+    world.backup().await;
+    world.log.push(Committed {
+        index: 2,
+        term: 1,
+        command: Some(crate::keyspace::split::entry(7)),
+    });
+    world.write(&["SET b x"]);
+    world.archive(2, 3).await;
+    assert_eq!(world.restore(Target::default()).await, Ok((3, 2)));
+}
+
+#[tokio::test]
+async fn a_gap_counts_until_a_backup_has_its_shard_beyond_it() {
+    let mut world = World::new();
+    world.write(&["SET a x"]);
+    let early = world.backup().await.0;
+    world.write(&["SET b x"]);
+    world.archived().skip_to(2).await.unwrap();
+    let (late, repository) = (world.backup().await.0, &world.repository);
+    assert_eq!(
+        repository.gap_after(early).await,
+        Ok(Some(Gap { shard: ShardId::SYSTEM, last: 2 }))
+    );
+    assert_eq!(repository.gap_after(late).await, Ok(None));
+    let unborn = Gap { shard: ShardId::from_slot(7), last: 1 };
+    repository.archive(unborn.shard).skip_to(unborn.last).await.unwrap();
+    assert_eq!(repository.gap_after(late).await, Ok(Some(unborn)));
+    repository.prune(1).await.unwrap();
+    assert_eq!(repository.gaps().await, Ok(vec![unborn]));
 }
 
 #[tokio::test]
@@ -223,7 +264,7 @@ async fn backups_share_files_and_pruning_leaves_those_that_are_used() {
     world.repository.prune(2).await.unwrap();
     assert_eq!(world.ids().await, ids[1..]);
     assert!(world.repository.list(FILES).await.unwrap().len() < chunks.len());
-    assert_eq!(world.repository.segments().await.unwrap().len(), 1);
+    assert_eq!(world.archived().segments().await.unwrap().len(), 1);
     assert_eq!(world.restore(Target { backup: Some(ids[1]), ..at(3) }).await, Ok((3, 2)));
 }
 
@@ -329,19 +370,13 @@ async fn a_restored_cluster_inherits_the_schedule_and_changes_it_for_itself_alon
 fn what_is_due_follows_from_the_newest_backup() {
     let schedule = Schedule { every_s: 10, since_ms: 0 };
     let id = BackupId { time_ms: 1000, index: 5, node: 1 };
-    let due = |check, after, now_ms| {
-        schedule.due(
-            Some(Backup { id, check }),
-            Some(Span { last: 9, ..Span::after(after) }),
-            now_ms,
-        )
-    };
-    assert_eq!(schedule.due(None, None, 0), Some(Task::Create));
-    assert_eq!(due(Check::Verified, 5, 10_999), None);
-    assert_eq!(due(Check::Verified, 5, 11_000), Some(Task::Create));
-    assert_eq!(due(Check::Verified, 6, 2000), Some(Task::Create), "there is a gap after it");
-    assert_eq!(due(Check::Damaged, 5, 2000), Some(Task::Create));
-    assert_eq!(due(Check::Unverified, 5, 2000), Some(Task::Verify(id)));
+    let due = |check, goes_on, now_ms| schedule.due(Some(Backup { id, check }), goes_on, now_ms);
+    assert_eq!(schedule.due(None, false, 0), Some(Task::Create));
+    assert_eq!(due(Check::Verified, true, 10_999), None);
+    assert_eq!(due(Check::Verified, true, 11_000), Some(Task::Create));
+    assert_eq!(due(Check::Verified, false, 2000), Some(Task::Create), "there is a gap after it");
+    assert_eq!(due(Check::Damaged, true, 2000), Some(Task::Create));
+    assert_eq!(due(Check::Unverified, true, 2000), Some(Task::Verify(id)));
     assert!(!schedule.is_overdue(None, 320_000) && schedule.is_overdue(None, 321_000));
 }
 

@@ -453,7 +453,7 @@ settings! {
     /// all nodes, please.
     backup: Backup {
         /// Where they go: a directory that all nodes share, or s3://BUCKET/PATH, gs://… or az://…, with
-        /// credentials in the environment. From the first backup until the first split, the log is archived there, too.
+        /// credentials in the environment. From the first backup on, the log is archived there, too.
         location: String = "" .flag("backup-location", "LOCATION");
         /// File with at least 32 random characters, by which all of it is encrypted; empty is none.
         /// Nothing can be restored without it. Another key needs another location.

@@ -52,14 +52,14 @@ impl Seed {
         self.dir().join(STORE)
     }
 
-    /// Where the store of the shard belongs that begins at a slot.
+    /// Where the store of the shard belongs that begins at a slot. The directory above it may serve as its home.
     pub fn shard_dir(&self, first: u16) -> PathBuf {
         Self::shard_beside(&self.store_dir(), first)
     }
 
     /// The same in a seed whose first store is given.
     pub fn shard_beside(store: &Path, first: u16) -> PathBuf {
-        store.with_file_name(format!("slots-{first}"))
+        store.with_file_name(format!("slots-{first}")).join(STORE)
     }
 
     /// Declares it whole. The stores are closed by now.

@@ -55,6 +55,24 @@ impl Keyspace {
         Ok(())
     }
 
+    /// Applies such an entry where there is no node, and makes `home` that of the child. False if the entry is void.
+    ///
+    /// # Errors
+    /// Those of the file system.
+    pub fn split_into(&mut self, at: u16, record: Bytes, home: &Path) -> io::Result<bool> {
+        let store = self.current.load_full();
+        let (slots, splits) = (store.slots(), self.can_split(&store, at));
+        if splits {
+            std::fs::create_dir(home)?;
+            fill(&store, &self.home.beside(home), at..slots.end, &record)?;
+        }
+        let mut txn = store.begin();
+        if splits {
+            txn.narrow(slots.start..at);
+        }
+        store.commit(txn, record).map(|_| splits).map_err(fault)
+    }
+
     fn can_split(&self, store: &Store, at: u16) -> bool {
         let slots = store.slots();
         let is_within = if store.is_split() { slots.start < at && at < slots.end } else { at == 0 };

@@ -267,7 +267,7 @@ const ROWS: &[Row] = rows! { node:
     /// What was applied here longer ago than this is archived
     Gauge backup_archive_age_seconds = node.backups.archived.and(node.backups.archived_ms).map(age);
     /// Last log index that is archived
-    Gauge backup_archived_index = node.backups.archived.map(|span| span.last);
+    Gauge backup_archived_index = node.backups.archived.filter(|_| !node.server.is_split()).map(|span| span.last);
 };
 
 /// Every metric there is; its series are of no interest.
@@ -298,8 +298,7 @@ impl Server {
             store: self.shards.load().stats(),
             engine: store.engine_stats(),
             disk: Disk::of(config.node.data_dir.as_ref()),
-            // With shards the archive has no writes of clients.
-            backups: Known { archived: backups.archived.filter(|_| !self.is_split()), ..backups },
+            backups,
             shards: self.shards.load().routes().iter().filter_map(Shard::of).collect(),
             config,
             replica,

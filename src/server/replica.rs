@@ -14,6 +14,7 @@ use resp::{Reply, ReplyError};
 
 use super::digests::Digests;
 use super::{Barred, Pause};
+use crate::backup::Hold;
 use crate::identity::{DataError, Identity, Life, Marks};
 use crate::keyspace::{Current, Keyspace, users};
 use crate::router::{Broadcast, Packer, Router};
@@ -37,6 +38,8 @@ pub struct Replica {
     pub peers: Peers,
     /// The log of this node.
     pub wal: Wal,
+    /// Keeps what the archive lacks of its log.
+    pub hold: Hold,
     pub(super) digests: Digests,
     pub(super) pause: Arc<Pause>,
     life: Arc<Mutex<Life>>,
@@ -66,6 +69,7 @@ impl Replica {
             broadcast,
             peers,
             wal,
+            hold: Hold::default(),
             digests: Digests::default(),
             pause: Arc::default(),
             life: Arc::new(Mutex::new(life)),
@@ -87,6 +91,7 @@ impl Replica {
             broadcast: self.broadcast.clone(),
             peers: self.peers.clone(),
             wal: self.wal.clone(),
+            hold: Hold::default(),
             digests: Digests::default(),
             pause: Arc::clone(&self.pause),
             life: Arc::clone(&self.life),

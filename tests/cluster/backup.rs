@@ -88,7 +88,7 @@ impl Backups {
     }
 
     /// Puts a file in the place of the directory for a while.
-    fn fail_during(&self, work: impl FnOnce()) {
+    pub fn fail_during(&self, work: impl FnOnce()) {
         let (here, away) = (&self.location, self.path("away"));
         std::fs::write(&away, "").unwrap();
         let flags = rustix::fs::RenameFlags::EXCHANGE;

@@ -1,11 +1,11 @@
 //! Backups of clusters with shards, and the clusters that are founded with them.
 
-use crate::backup::{Backups, eventually, fill, metric, state, warns};
+use crate::backup::{Backups, eventually, fill};
 use crate::load::{Load, assert_found};
 use crate::processes::{Cluster, Node, flat};
 use crate::shards::{QUARTERS, await_steady, await_votes, play, replicas_in};
 
-fn start(backups: &Backups, nodes: usize, settings: &[&str]) -> Cluster {
+pub fn start(backups: &Backups, nodes: usize, settings: &[&str]) -> Cluster {
     let settings = settings.iter().flat_map(|it| ["--set", it]);
     let args = ["--backup-location", &backups.location].into_iter().chain(settings);
     Cluster::start_with(nodes, &Vec::from_iter(args))
@@ -154,39 +154,4 @@ fn a_backup_outlasts_a_move_and_the_node_that_writes_a_shard() {
     assert_found(&cluster.nodes[0].address(), &tallies);
     let written: usize = tallies.iter().map(|it| it.acknowledged.len()).sum();
     assert_eq!(cluster.nodes[0].say("DBSIZE"), (60 + written).to_string());
-}
-
-#[test]
-fn the_archive_ends_at_the_first_split_and_a_backup_is_due() {
-    let backups = Backups::new();
-    let cluster = start(&backups, 1, &[]);
-    let node = &cluster.nodes[0];
-    backups.create(node);
-    node.say("MSET a 1 b 1");
-    let (index, digest) = state(node);
-    node.expect(&["split", "--shards", "2"], 0, &[]);
-    node.say("MSET c 1 d 1");
-    eventually("word of the gap", || warns(node, "has a gap"));
-    backups.read("verify", &[], 1, &["the archive reaches", "the first split"]);
-    assert_eq!(metric(node, "backup_archived_index"), None);
-
-    backups.ask(node, &["schedule", "--every", "1day"], 0, &[]);
-    eventually("a backup", || backups.verified().len() == 2);
-    eventually("no warning", || !warns(node, "has a gap"));
-    node.say("FLUSHALL");
-    backups.read("verify", &[], 0, &["2 shards", " 4 keys"]);
-    let now = talus::backup::time_text(talus::clock::wall_clock_ms());
-    let newest = backups.verified().remove(1);
-    let its_index = newest.split('-').nth(1).unwrap();
-    for later in [&["--before-flush"][..], &["--to-time", &now], &["--to-index", its_index]] {
-        backups.read("verify", later, 1, &["with shards is not archived", &newest]);
-    }
-    backups.read("verify", &["--to-index", &index], 0, &[&digest]);
-
-    // The last state before the split has the plan for it.
-    let listed = backups.read("list", &[], 0, &[]);
-    let last = listed.split(" can be restored").next().unwrap().rsplit(' ').next().unwrap();
-    let cluster = backups.found("restored", &["--to-index", last]);
-    await_steady(&cluster, 1);
-    assert_eq!(cluster.nodes[0].say("MSETNX c 1 d 1"), "1");
 }

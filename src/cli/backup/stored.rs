@@ -39,13 +39,13 @@ struct Wanted {
     /// Begin with this backup; without --to-… or --before-flush, restore just that [default: all that there is]
     #[arg(long, value_name = "ID")]
     backup: Option<BackupId>,
-    /// The state after this log entry
+    /// The state after this log entry; not with shards
     #[arg(long, value_name = "INDEX")]
     to_index: Option<u64>,
     /// The state at this moment, in UTC: 2026-03-01T12:30:00Z
     #[arg(long, value_name = "TIME", value_parser = time_ms, conflicts_with = "to_index")]
     to_time: Option<u64>,
-    /// The state just before the last FLUSHALL or FLUSHDB; with --to-…, the last one up to there
+    /// The state just before the last FLUSHALL or FLUSHDB; with --to-…, the last one up to there; not with shards
     #[arg(long)]
     before_flush: bool,
     /// Read no more than this per second, as in 50mb; 0 is no limit
@@ -126,12 +126,11 @@ impl Wanted {
         let rate = self.bytes_per_s;
         let (meter, bar) = (Meter::new(move || rate), bar("the backup", 0));
         let restored = async {
-            let fetched = from.fetch(plan.backup, seed, !verifies, &meter).await;
+            let fetched = from.restore(plan, seed, !verifies, &meter).await;
             if verifies && let Err(error) = from.note_check(plan.backup, &fetched).await {
                 bar.suspend(|| eprintln!("warning: the outcome is not noted: {error}"));
             }
-            bar.set_message("the log");
-            from.replay(plan, seed, fetched?, &meter).await
+            fetched?
         };
         let shown = async {
             loop {
@@ -147,15 +146,40 @@ impl Wanted {
     }
 
     fn state_text(&self, plan: &Plan, parts: &[Restored]) -> String {
-        let [Restored { time_ms, keys, digest }] = parts else {
+        let [Restored { index, time_ms, keys, digest, .. }] = parts else {
             let (shards, keys) = (parts.len() - 1, parts.iter().map(|it| it.keys).sum::<u64>());
-            let time = time_text(plan.backup.time_ms);
-            return format!("{shards} shards with all writes up to {time}: {keys} keys");
+            return format!(
+                "{shards} shards {}: {keys} keys{}",
+                self.moment(plan, parts),
+                open_text(parts)
+            );
         };
         let point =
             if self.before_flush { "just before the flush at log index" } else { "log index" };
-        format!("{point} {}, of {}: {keys} keys, digest {digest}", plan.index, time_text(*time_ms))
+        format!("{point} {index}, of {}: {keys} keys, digest {digest}", time_text(*time_ms))
     }
+
+    /// Which state of several shards it is.
+    fn moment(&self, plan: &Plan, shards: &[Restored]) -> String {
+        let last = time_text(shards.iter().map(|it| it.time_ms).max().unwrap_or(0));
+        match (self.to_time, self.backup) {
+            (Some(time), _) => format!("at {}", time_text(time)),
+            (None, Some(_)) => format!("with all writes up to {}", time_text(plan.backup.time_ms)),
+            (None, None) => format!("with all that is archived of each, the latest of {last}"),
+        }
+    }
+}
+
+/// A line for each shard of which the archive does not show that it has all writes that were asked for.
+fn open_text(shards: &[Restored]) -> String {
+    let line = |it: &Restored| {
+        let whose = match it.slots.is_empty() {
+            true => "users, functions and limits".into(),
+            false => format!("slots {} to {}", it.slots.start, it.slots.end - 1),
+        };
+        format!("\n {whose}: as of {}, for nothing later is archived", time_text(it.time_ms))
+    };
+    shards.iter().filter(|it| it.is_open).map(line).collect()
 }
 
 impl Restore {
@@ -201,6 +225,8 @@ struct Listing {
     backups: Vec<Listed>,
     /// First and last log index of each range.
     restorable: Vec<(u64, u64)>,
+    /// Then the later states have no log index.
+    has_shards: bool,
 }
 
 #[derive(Serialize)]
@@ -243,7 +269,8 @@ impl Listing {
             backups.push(Listed { id, time, index, shards, bytes, state });
         }
         let ranges = repository.restorable().await?.into_iter().map(|range| range.into_inner());
-        Ok(Self { cluster: repository.cluster().into(), backups, restorable: ranges.collect() })
+        let (restorable, has_shards) = (ranges.collect(), repository.has_shards().await?);
+        Ok(Self { cluster: repository.cluster().into(), backups, restorable, has_shards })
     }
 
     fn text(&self) -> String {
@@ -265,7 +292,12 @@ impl Listing {
         let range =
             |(first, last): &(u64, u64)| format!(" log index {first} to {last} can be restored\n");
         let ranges: String = self.restorable.iter().map(range).collect();
-        format!("cluster {}\n{table}{ranges}", self.cluster)
+        let by_time = " states with shards go by time; `talus backup verify` tells whether one can be restored\n";
+        format!(
+            "cluster {}\n{table}{ranges}{}",
+            self.cluster,
+            if self.has_shards { by_time } else { "" }
+        )
     }
 }
 
@@ -274,8 +306,8 @@ impl From<Error> for Failure {
         let failure = Failure::new(error.to_string());
         match error {
             Error::OutOfReach(_) | Error::Damaged { .. } => failure.help(
-                "`talus backup list` shows what there is; choose by --backup and --to-index. The \
-                 last ten seconds may not be archived yet, and nothing from the first split on is",
+                "`talus backup list` shows what there is; choose by --backup and --to-…. The \
+                 last ten seconds may not be archived yet",
             ),
             _ => failure,
         }

@@ -80,8 +80,8 @@ impl Work {
     async fn create(&self) -> Result<(BackupId, String)> {
         let Worker { system, repository, meter, .. } = &self.own;
         let begin = async {
+            super::archiver::check_history(repository, &self.server.shards.load_full()).await?;
             let checkpoint = self.own.checkpoint(system).await?;
-            super::archiver::catch_up(repository, system, checkpoint.index()).await?;
             let draft = repository.draft(&checkpoint).await?;
             Ok((draft, repository.write_part(draft, checkpoint, meter).await))
         };

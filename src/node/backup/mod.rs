@@ -2,7 +2,7 @@
 //!
 //! Nothing of this is in the log. The location is the one place that says what there is, and what is due:
 //! every node looks there, the leader has a follower do what is due (`job`), that has each shard copied where it
-//! is (`parts`), and all see to it that the log is archived (`archiver`).
+//! is (`parts`), and all see to it that the logs are archived (`archiver`).
 //!
 //! Invariants
 //! * Location and key are settings of the node. No request can send data anywhere else.
@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use raft::{NodeId, Status};
+use raft::{NodeId, ShardId, Status};
 
 use super::orders::{self, Order};
 use crate::admin::backup::{BackupView, Interval};
@@ -59,8 +59,8 @@ async fn keep_schedule(server: Arc<Server>, location: Location) {
         let leads = status.borrow().is_leader();
         let known = look(&server, &location).await.unwrap_or_default();
         let every = known.schedule.map_or(Duration::MAX, |it| Duration::from_secs(it.every_s));
-        let due =
-            known.schedule.and_then(|it| it.due(known.newest(), known.archived, wall_clock_ms()));
+        let goes_on = known.archived.is_some() && known.gap.is_none();
+        let due = known.schedule.and_then(|it| it.due(known.newest(), goes_on, wall_clock_ms()));
         let has_rested = started.is_none_or(|at| at.elapsed() >= every.min(RETRY_PAUSE));
         // If a job is running, or nobody can do it now, the next look tells whether it is still due.
         if let Some(task) = due.filter(|_| leads && has_rested)
@@ -85,12 +85,17 @@ async fn keep_schedule(server: Arc<Server>, location: Location) {
 /// Brings up to date what is known of the location.
 async fn look(server: &Server, location: &Location) -> backup::Result<Known> {
     let repository = location.of(server.replica.load().identity.cluster());
-    let found =
-        tokio::try_join!(repository.schedule(), repository.backups(), repository.archived());
+    let archive = repository.archive(ShardId::SYSTEM);
+    let backups = async {
+        let backups = repository.backups().await?;
+        let Some(newest) = backups.last() else { return Ok((None, backups)) };
+        Ok((repository.gap_after(newest.id).await?, backups))
+    };
+    let found = tokio::try_join!(repository.schedule(), backups, archive.span());
     let mut known = server.backups.known.lock();
     known.list_error = found.as_ref().err().cloned();
-    let (schedule, backups, archived) = found?;
-    (known.schedule, known.backups) = (schedule, Some(backups));
+    let (schedule, (gap, backups), archived) = found?;
+    (known.schedule, known.backups, known.gap) = (schedule, Some(backups), gap);
     Ok(Known { archived, ..known.clone() })
 }
 

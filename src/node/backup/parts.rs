@@ -168,10 +168,12 @@ impl Worker {
         outcome
     }
 
-    /// One with every write that the shard has acknowledged. To be taken [in turn](Self::in_turn).
+    /// One with every write that the shard has acknowledged, and which its archive has reached. To be taken [in turn](Self::in_turn).
     pub async fn checkpoint(&self, of: &Replica) -> Result<Checkpoint> {
         of.consensus.read_index().await.map_err(|why| Error::OutOfReach(why.to_string()))?;
-        Checkpoint::take(of.current.load_full(), of.identity.node, &of.backup_dir()).await
+        let taken =
+            Checkpoint::take(of.current.load_full(), of.identity.node, &of.backup_dir()).await?;
+        super::archiver::catch_up(&self.repository, of, taken.index()).await.map(|()| taken)
     }
 
     pub async fn verify(&self, id: BackupId, part: &Part) -> Result<()> {

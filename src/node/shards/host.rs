@@ -160,7 +160,12 @@ impl Host {
         consensus.keep_log_bytes(self.live.now().raft.log_keep_bytes.0);
         self.service.register(consensus.clone());
         let packer = self.packers.of(&consensus, &current);
-        route.set_replica(Some(Arc::new(system.beside(packer, current, route.router.clone()))));
+        let replica = system.beside(packer, current, route.router.clone());
+        if !self.live.now().backup.location.is_empty() {
+            // Until it is known how much of it is archived.
+            replica.hold.set(consensus.keep_log_after(0), Some(0));
+        }
+        route.set_replica(Some(Arc::new(replica)));
         self.shards.set_serving(&route, consensus.glance(is_to_stay));
         tokio::spawn(serve_when_filled(Arc::clone(&self.shards), route, consensus.watch()));
         let parent_leads =

@@ -156,7 +156,8 @@ async fn add_learner(shards: &Shards, replica: &Replica, node: NodeId) -> Outcom
     let generation =
         generation.try_into().map_err(|_| "the shard has had as many replicas as it can")?;
     replica.consensus.read_index().await?;
-    replica.consensus.snapshot(SNAPSHOT_MAX).await?;
+    // The new replica has no log from before its snapshot, and may soon be the only one.
+    replica.hold.await_archive(replica.consensus.snapshot(SNAPSHOT_MAX).await?).await;
     if term() != begun {
         return Err("another may have led meanwhile".into());
     }

@@ -65,7 +65,7 @@ const page = (state) => [
     ],
     ["Schedule", state.every_s ? `Every ${seconds(state.every_s)}` : "None", state.location],
     isSplit()
-      ? ["Log archived up to", "None", "with shards only the backups can be restored"]
+      ? ["Log archived", "By shard", "from the first backup on; restore by time"]
       : ["Log archived up to", count(state.archived_index), "any moment until then can be restored"],
   ),
   card(

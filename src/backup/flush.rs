@@ -1,0 +1,84 @@
+//! Finds the last `FLUSHALL` or `FLUSHDB` in an archive.
+//!
+//! Invariants
+//! * The search passes over neither a gap nor the first split: either may hide a later flush than any before it.
+
+use futures::{StreamExt, TryStreamExt, stream};
+use proto::log::v1::{Entry, Item};
+
+use super::archive::decode;
+use super::{Archive, Error, REQUESTS_MAX, Result};
+use crate::commands;
+use crate::keyspace::split;
+
+/// A flush is looked for so long before one that may repeat it, in log time: far more than a write is tried for.
+const RETRIES_MS: u64 = 5 * 60 * 1000;
+
+impl Archive {
+    /// The last flush up to `index`. None if the cluster was first split since.
+    pub(super) async fn last_flush(&self, index: u64) -> Result<Option<Flush>> {
+        let mut segments = self.segments().await?;
+        segments.retain(|segment| segment.first <= index);
+        segments.sort_by_key(|segment| std::cmp::Reverse(segment.last));
+        let mut lacking = index;
+        segments.retain(|segment| {
+            let adjoins = segment.last >= lacking;
+            lacking = if adjoins { lacking.min(segment.first.saturating_sub(1)) } else { lacking };
+            adjoins
+        });
+        let mut read = stream::iter(segments).map(|it| self.entries(it)).buffered(REQUESTS_MAX);
+        let mut last: Option<Flush> = None;
+        'search: while let Some(entries) = read.try_next().await? {
+            // The first entry of a leader has no time.
+            let timed = entries.iter().rev().filter(|it| it.index <= index && it.command.is_some());
+            for committed in timed {
+                if last.is_none() && split::slot_in(committed) == Some(0) {
+                    return Ok(None);
+                }
+                let entry = decode(committed);
+                if last.as_ref().is_some_and(|it| entry.now_ms + RETRIES_MS < it.before.now_ms) {
+                    break 'search;
+                }
+                let flush = Flush::first_in(committed.index, entry);
+                let counts = |flush: &Flush| last.as_ref().is_none_or(|it| it.repeats(flush));
+                last = flush.filter(counts).or(last);
+            }
+        }
+        last.map(Some).ok_or_else(|| {
+            Error::OutOfReach(format!(
+                "the archive lacks log index {lacking}, and has no FLUSHALL or FLUSHDB after it up to {index}"
+            ))
+        })
+    }
+}
+
+/// A request in the log to flush.
+pub(super) struct Flush {
+    pub index: u64,
+    /// Its entry up to it. A transaction is left out as a whole.
+    pub before: Entry,
+    /// The same whenever it is sent.
+    sender: Option<(u64, u64, u64)>,
+}
+
+impl Flush {
+    fn first_in(index: u64, mut entry: Entry) -> Option<Self> {
+        let mut batches = entry.batches.iter().enumerate();
+        let (batch, item) =
+            batches.find_map(|(at, it)| Some((at, it.items.iter().position(flushes)?)))?;
+        let sender = entry.batches[batch].origin.map(|it| (it.node, it.incarnation, it.sequence));
+        entry.batches.truncate(batch + 1);
+        entry.batches[batch].items.truncate(item);
+        Some(Self { index, before: entry, sender })
+    }
+
+    /// Whether it is an earlier one, sent again after a change of leader. Only before the first is the data sure to be there.
+    fn repeats(&self, earlier: &Self) -> bool {
+        earlier.index < self.index && self.sender.is_some() && self.sender == earlier.sender
+    }
+}
+
+fn flushes(item: &Item) -> bool {
+    let mut rows = item.requests.iter().filter_map(|it| commands::resolve(&it.args).ok());
+    rows.any(|row| ["flushall", "flushdb"].contains(&row.name))
+}
