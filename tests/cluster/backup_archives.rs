@@ -102,7 +102,13 @@ fn the_only_replica_of_a_shard_moves_and_leaves_no_gap() {
         moments.push(count(node, to));
         node.expect(&["move", slot, "--from", &ids[from], "--to", &ids[1 - from]], 0, &[]);
     }
-    count(node, 4);
+    backups.fail_during(|| {
+        count(node, 4);
+        node.expect(&["move", "0", "--from", &ids[0], "--to", &ids[1], "--no-wait"], 0, &[]);
+        // Longer than a move takes, but not as long as it waits for the archive.
+        std::thread::sleep(Duration::from_secs(4));
+    });
+    await_steady(&cluster, 4);
     await_archives(&cluster);
     assert!(backups.objects("gaps").is_empty());
     drop(cluster);
@@ -179,12 +185,14 @@ fn one_shard_that_is_set_back_stops_the_archives_of_all() {
     let mut cluster = start(&backups, 1, &["shards.count=2"]);
     await_steady(&cluster, 2);
     backups.create(&cluster.nodes[0]);
+    await_archives(&cluster);
     let (older, node) = (tempfile::tempdir().unwrap(), &mut cluster.nodes[0]);
     let older = older.path().join("older");
-    node.stop();
+    // A restart would write to the system shard, too.
+    node.freeze();
     let mut copy = std::process::Command::new("cp");
     assert!(copy.arg("-r").arg(node.dir()).arg(&older).status().unwrap().success());
-    node.restart();
+    node.thaw();
     (0..20).for_each(|key| assert_eq!(node.say(&format!("SET {{a}}future{key} 1")), "OK"));
     await_archives(&cluster);
     drop(cluster);
