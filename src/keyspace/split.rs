@@ -43,34 +43,37 @@ pub fn slot_in(entry: &Committed) -> Option<u16> {
 impl Keyspace {
     /// Applies such an entry, whose record is `record`. It is void unless the shard can split there.
     pub(super) fn split(&mut self, at: u16, record: Bytes) -> io::Result<()> {
-        let store = self.current.load_full();
-        let (slots, splits) = (store.slots(), self.can_split(&store, at));
-        let birth = if splits { self.bear(&store, at..slots.end, &record)? } else { None };
-        let mut txn = store.begin();
-        if splits && !(Mutant::TwoShardsServeOneSlot.is_on() && store.is_split()) {
-            txn.narrow(slots.start..at);
-        }
-        store.commit(txn, record).map_err(fault)?;
-        drop(birth);
-        Ok(())
+        self.split_by(at, &record, |store, slots| self.bear(store, slots, &record)).map(drop)
     }
 
-    /// Applies such an entry where there is no node, and makes `home` that of the child. False if the entry is void.
+    /// The same where there is no node, with `home` as that of the child. False if the entry is void.
     ///
     /// # Errors
     /// Those of the file system.
     pub fn split_into(&mut self, at: u16, record: Bytes, home: &Path) -> io::Result<bool> {
+        let bear = |store: &Store, slots| {
+            std::fs::create_dir(home)?;
+            fill(store, &self.home.beside(home), slots, &record)
+        };
+        Ok(self.split_by(at, &record, bear)?.is_some())
+    }
+
+    /// What `bear` has made of the store and the child's slots is given up only when the parent has applied the entry.
+    fn split_by<T>(
+        &self,
+        at: u16,
+        record: &Bytes,
+        bear: impl FnOnce(&Store, Range<u16>) -> io::Result<T>,
+    ) -> io::Result<Option<T>> {
         let store = self.current.load_full();
         let (slots, splits) = (store.slots(), self.can_split(&store, at));
-        if splits {
-            std::fs::create_dir(home)?;
-            fill(&store, &self.home.beside(home), at..slots.end, &record)?;
-        }
+        let birth = splits.then(|| bear(&store, at..slots.end)).transpose()?;
         let mut txn = store.begin();
-        if splits {
+        if splits && !(Mutant::TwoShardsServeOneSlot.is_on() && store.is_split()) {
             txn.narrow(slots.start..at);
         }
-        store.commit(txn, record).map(|_| splits).map_err(fault)
+        store.commit(txn, record.clone()).map_err(fault)?;
+        Ok(birth)
     }
 
     fn can_split(&self, store: &Store, at: u16) -> bool {
