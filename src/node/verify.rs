@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use futures::{FutureExt, StreamExt, stream};
 use raft::{MembershipError, Node, NodeId, ShardId, node_of};
 use storage::SLOTS;
 use tokio::time::{sleep, timeout};
@@ -35,6 +36,8 @@ const RANGE_HOLD_MAX: Duration = Duration::from_millis(500);
 const SCHEDULED_HOLD_MAX: Duration = Duration::from_millis(50);
 /// Into how many ranges the schedule divides the slots at most; no more than one a second.
 const RANGES_MAX: u64 = 256;
+/// So many shards are compared at a time when somebody waits for all of them.
+const SHARDS_MAX: usize = 4;
 
 /// The digests of all data, at the leader. Nothing follows from them.
 pub(super) async fn digest(server: &Arc<Server>) -> Result<DigestView, Refusal> {
@@ -59,9 +62,14 @@ async fn with_shards(
     condemns: bool,
 ) -> Result<DigestView, Refusal> {
     let map = server.shards.load().map();
-    for (first, row) in map.rows.range(..slots.end).filter(|(_, row)| row.end > slots.start) {
-        let order = Order::Compare { shard: *first, slots: slots.clone(), condemns };
-        view.add(*first, orders::give(server, row.leader, order).await?);
+    let rows = map.rows.range(..slots.end).filter(|(_, row)| row.end > slots.start);
+    let asked = Vec::from_iter(rows.map(|(&shard, row)| {
+        let order = Order::Compare { shard, slots: slots.clone(), condemns };
+        orders::give(server, row.leader, order).map(move |answer| (shard, answer))
+    }));
+    let mut answers = stream::iter(asked).buffered(SHARDS_MAX);
+    while let Some((first, answer)) = answers.next().await {
+        view.add(first, answer?);
     }
     Ok(view)
 }
