@@ -62,7 +62,7 @@ async fn house<S: StateMachine>(inner: Weak<Inner<S>>, growth: Arc<Growth>) {
     let (mut bytes, mut since) = (0, Instant::now());
     // How much log was found at the start is not known; a snapshot soon makes it not matter.
     let mut interval = SETTLED;
-    let mut pause = PERIOD;
+    let (mut pause, mut _hoarder) = (PERIOD, None);
     loop {
         sleep(pause).await;
         let Some(inner) = inner.upgrade() else { return };
@@ -92,9 +92,13 @@ async fn house<S: StateMachine>(inner: Weak<Inner<S>>, growth: Arc<Growth>) {
         // Only what a snapshot holds may go.
         let covered = metrics.snapshot.map(|id| id.index);
         let kept = growth.kept.load(Ordering::Relaxed) / part;
-        let given_up = covered.min(growth.index_before(LAG_MAX.saturating_mul(kept)));
-        let unneeded =
-            covered.min(growth.index_before(kept / sharers)).min(Some(growth.last_unpinned()));
+        let (before, most) =
+            (|bytes| covered.min(growth.index_before(bytes)), LAG_MAX.saturating_mul(kept));
+        // One shard may keep as much for a laggard as the node may. Several that keep more than their parts share that.
+        let hoarders = &inner.sender().probes.hoarders;
+        _hoarder = (before(most / sharers) > Some(purged)).then(|| Arc::clone(hoarders));
+        let given_up = before(most / (Arc::strong_count(hoarders) as u64 - 1).max(1));
+        let unneeded = before(kept / sharers).min(Some(growth.last_unpinned()));
         if let Some(index) = unneeded.max(given_up).filter(|index| *index > purged) {
             let _ = inner.raft().trigger().purge_log(index).await;
         }

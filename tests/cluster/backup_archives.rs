@@ -154,16 +154,41 @@ fn archives_outlast_a_leader_are_pruned_and_a_missing_segment_is_refused() {
     backups.read("verify", &[], 0, &["slots 8192 to 12287: as of"]);
 }
 
+/// One node that keeps 4 MB of log for the archive, which is up to date.
+fn with_a_short_log(backups: &Backups, shards: usize) -> Cluster {
+    let short = ["log_segment_bytes", "log_keep_bytes", "snapshot_log_bytes"];
+    let [a, b, c] = short.map(|name| format!("raft.{name}=1mb"));
+    let cluster = start(backups, 1, &[&format!("shards.count={shards}"), &a, &b, &c]);
+    await_steady(&cluster, shards);
+    backups.create(&cluster.nodes[0]);
+    await_archives(&cluster);
+    cluster
+}
+
+#[test]
+fn one_shard_keeps_as_much_log_for_the_archive_as_all_together() {
+    let backups = Backups::new();
+    let cluster = with_a_short_log(&backups, 4);
+    let node = &cluster.nodes[0];
+    let fill_unarchived = |keys: &[&str]| {
+        backups.fail_during(|| {
+            keys.iter().for_each(|key| fill(node, &format!("{{{key}}}"), 25));
+            // Longer than the log takes to be purged.
+            std::thread::sleep(Duration::from_secs(4));
+        });
+        await_archives(&cluster);
+    };
+    fill_unarchived(&QUARTERS[..1]);
+    assert!(backups.objects("gaps").is_empty());
+    fill_unarchived(&QUARTERS);
+    assert!(!backups.objects("gaps").is_empty());
+}
+
 #[test]
 fn idle_shards_ask_nothing_of_the_location_and_a_gap_in_one_is_told() {
     let backups = Backups::new();
-    let short = ["log_segment_bytes", "log_keep_bytes", "snapshot_log_bytes"];
-    let short = short.map(|name| format!("raft.{name}=1mb"));
-    let cluster = start(&backups, 1, &["shards.count=2", &short[0], &short[1], &short[2]]);
+    let cluster = with_a_short_log(&backups, 2);
     let node = &cluster.nodes[0];
-    await_steady(&cluster, 2);
-    backups.create(node);
-    await_archives(&cluster);
     backups.fail_during(|| {
         // Any request would fail, and the archives would not come up to date.
         await_archives(&cluster);

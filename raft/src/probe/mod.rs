@@ -55,6 +55,8 @@ pub(crate) struct Probes {
     led_by: Mutex<BTreeMap<NodeId, Vec<u32>>>,
     /// Each replica here that does not rest holds a clone.
     pub awake: Arc<()>,
+    /// So does each that keeps more than its part of the log.
+    pub hoarders: Arc<()>,
     /// How often a node has answered that had not for a while, or as another process.
     pub arrivals: AtomicU64,
     /// Whether learners ask each other, too: they may share a shard with data.
@@ -91,6 +93,7 @@ impl Probes {
             leads: Mutex::default(),
             led_by: Mutex::default(),
             awake: Arc::default(),
+            hoarders: Arc::default(),
             arrivals: 0.into(),
             asks_all: false.into(),
         }
