@@ -76,12 +76,20 @@ fn collect(
     let is_spared =
         |part: &Range<u8>| spared.start <= slot(part.start) && slot(part.end) <= spared.end;
     for part in core.rocks.parts().filter(|part| !is_spared(part)) {
-        wait_for_room(core, Duration::ZERO, &is_stopping)?;
-        let has_failed = |_turn| !columns.iter().all(|column| core.rocks.compact(*column, &part));
-        while core.turns.take(&is_stopping).is_some_and(has_failed) {
+        let mut pause = Duration::ZERO;
+        loop {
+            wait_for_room(core, pause, &is_stopping)?;
+            let Some(_turn) = core.turns.take(&is_stopping) else { return Ok(()) };
+            // The disk may have filled while others had their turns.
+            if core.collections_wait.load(Ordering::Relaxed) {
+                continue;
+            }
+            if columns.iter().all(|column| core.rocks.compact(*column, &part)) {
+                break;
+            }
             tracing::warn!("a compaction has failed, and will be tried again");
-            // Unless it was for want of room, this ends with the fault.
-            wait_for_room(core, RETRY, &is_stopping)?;
+            // Unless it was for want of room, the next wait ends with the fault.
+            pause = RETRY;
         }
     }
     Ok(())
