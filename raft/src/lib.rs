@@ -72,7 +72,7 @@ pub use record::{child_record, detached_record, founding_record};
 pub use runtime::{STACK_BYTES, runtime};
 pub use service::ConsensusService;
 pub use setup::{DataSetup, Setup};
-pub use snapshot::files::{remove_gently, replace_file, sync_dir};
+pub use snapshot::files::{remove_soon, replace_file, sync_dir};
 pub use speakers::{Claim, Objection, Speakers};
 pub use stage::{OnStage, Proposed, Stage, unwatched};
 pub use starts::{STARTS_MAX, Starts};

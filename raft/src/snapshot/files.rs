@@ -143,12 +143,21 @@ pub(super) fn remove_if_there(dir: &Path) -> io::Result<()> {
     }
 }
 
-/// Removes a directory that nobody waits for, and leaves the disk to others most of the time: while a file system frees
-/// gigabytes at once, each sync of the log takes a good part of a second.
-///
-/// # Errors
-/// Those of the file system. What is not there is none.
-pub fn remove_gently(dir: &Path) -> io::Result<()> {
+/// Has a directory removed that nobody waits for, not even the end of the process: what stays is for the next start.
+pub fn remove_soon(dir: PathBuf) {
+    let begun = crate::beside::forget("remove-files", move || {
+        if let Err(error) = remove_gently(&dir) {
+            tracing::warn!(dir = %dir.display(), %error, "old files not removed");
+        }
+    });
+    if let Err(error) = begun {
+        tracing::warn!(%error, "old files not removed before the next start");
+    }
+}
+
+/// Leaves the disk to others most of the time: while a file system frees gigabytes at once, each sync of the log takes a good
+/// part of a second.
+fn remove_gently(dir: &Path) -> io::Result<()> {
     // What this leaves is removed below, or the reason is told there.
     for path in fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path()) {
         let begun = Instant::now();

@@ -29,7 +29,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use crate::beside;
 use crate::machine::Checkpointer;
 use crate::record::Applied;
 use crate::types::{SnapshotMeta, StoredMembership};
@@ -56,18 +55,8 @@ struct Held {
 
 impl Drop for Held {
     fn drop(&mut self) {
-        if !self.superseded.load(Ordering::Acquire) {
-            return;
-        }
-        let path = std::mem::take(&mut self.path);
-        // Removing large files takes a while, and this may be a thread that must not wait.
-        let removed = beside::forget("remove-snapshot", move || {
-            if let Err(error) = files::remove_gently(&path) {
-                tracing::warn!(path = %path.display(), %error, "old snapshot not removed");
-            }
-        });
-        if let Err(error) = removed {
-            tracing::warn!(%error, "old snapshot not removed before the next start");
+        if self.superseded.load(Ordering::Acquire) {
+            files::remove_soon(std::mem::take(&mut self.path));
         }
     }
 }

@@ -217,7 +217,7 @@ async fn remove_when_unread(store: Weak<Store>, dir: PathBuf) {
     while store.strong_count() > 0 {
         tokio::time::sleep(PERIOD).await;
     }
-    let _ = spawn_blocking(move || raft::remove_gently(&dir)).await;
+    raft::remove_soon(dir);
 }
 
 /// Whether a replica has the data, and is not on its way in or out.
