@@ -4,12 +4,14 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use raft::Consensus;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use utoipa::ToSchema;
 
 use super::archive::of_shard;
 use super::{Backup, Check, Error, Gap, Location, Meter, Schedule, Span, time_text};
+use crate::keyspace::Keyspace;
 
 /// An archive that is further behind is worth a warning.
 const LAG_MAX_MS: u64 = 60_000;
@@ -50,8 +52,6 @@ pub struct Known {
     pub gap: Option<Gap>,
     /// The archive of the system shard.
     pub archived: Option<Span>,
-    /// It needs the log after this index, or will if a first backup is being taken.
-    pub needed_after: u64,
     /// The archives have all that this node had applied at this time, in any shard.
     pub archived_ms: Option<u64>,
     /// Why an archive could not be read or written.
@@ -61,15 +61,21 @@ pub struct Known {
 /// What a replica keeps of its log for the archive. At first nothing.
 #[derive(Default)]
 pub struct Hold {
-    pin: Mutex<Option<Box<dyn Send + Sync>>>,
+    /// The index after which, and the pin by which.
+    pin: Mutex<Option<(u64, Box<dyn Send + Sync>)>>,
     archived: Mutex<Option<u64>>,
 }
 
 impl Hold {
-    /// Holds another pin of the log, and notes the last index that is archived, unless there is no archive.
-    pub fn set(&self, pin: impl Send + Sync + 'static, archived: Option<u64>) {
-        *self.pin.lock() = Some(Box::new(pin));
+    /// Keeps a log after an index from now on, and notes the last one that is archived, unless there is no archive.
+    pub fn set(&self, log: &Consensus<Keyspace>, after: u64, archived: Option<u64>) {
+        *self.pin.lock() = Some((after, Box::new(log.keep_log_after(after))));
         *self.archived.lock() = archived;
+    }
+
+    /// The last log index that is not needed for the archive.
+    pub fn last_unneeded(&self) -> u64 {
+        self.pin.lock().as_ref().map_or(u64::MAX, |(after, _)| *after)
     }
 
     /// Returns when the archive has an entry, or should have; at once if there is none.
@@ -129,11 +135,6 @@ impl State {
         let (job, meter) = self.job.lock().clone()?;
         let (bytes_done, bytes_total) = meter.progress();
         Some(Job { bytes_done, bytes_total, ..job })
-    }
-
-    /// The last log index that is not needed for the archive.
-    pub fn last_unneeded(&self) -> u64 {
-        self.location.get().map_or(u64::MAX, |_| self.known.lock().needed_after)
     }
 
     /// What an operator should look after, and after a semicolon what to do. What all nodes know is said by the one that `leads`.

@@ -140,8 +140,6 @@ struct Track {
     seen: (u64, u64),
     /// The archive has all that it had applied at this time.
     archived_ms: Option<u64>,
-    /// It keeps its log after this index: the last archived entry, too, for `is_own`.
-    needed_after: u64,
     /// Rounds in a row in which the archive has stood still before the beginning of its log.
     misses: u32,
     error: Option<Error>,
@@ -160,7 +158,7 @@ struct Visit {
 
 impl Archiver {
     fn new(system: &Replica, location: &Location) -> Self {
-        system.hold.set(system.consensus.keep_log_after(0), None);
+        system.hold.set(&system.consensus, 0, None);
         let repository = location.of(system.identity.cluster());
         Self { life: life_of(system), repository, rounds: 0, tracks: BTreeMap::new() }
     }
@@ -182,8 +180,7 @@ impl Archiver {
     fn visits(&mut self, shards: &Shards, archived_ms: Option<u64>) -> Vec<Visit> {
         let (now_ms, is_for_all) = (wall_clock_ms(), self.rounds.is_multiple_of(2));
         let seen = (0, archived_ms.unwrap_or(now_ms));
-        let new =
-            || Track { span: None, seen, archived_ms, needed_after: 0, misses: 0, error: None };
+        let new = || Track { span: None, seen, archived_ms, misses: 0, error: None };
         let visit = |replica: Arc<Replica>| {
             let mut track = self.tracks.remove(&key_of(&replica)).unwrap_or_else(new);
             let (leads, now) = (replica.leads(), (replica.consensus.applied(), now_ms));
@@ -220,7 +217,6 @@ fn tell(server: &Server, visits: &[Visit]) {
     let Some(system) = visits.first().map(|visit| &visit.track) else { return };
     let (tracks, mut known) = (|| visits.iter().map(|it| &it.track), server.backups.known.lock());
     let before = std::mem::replace(&mut known.archived, system.span);
-    known.needed_after = system.needed_after;
     known.archived_ms = tracks().map(|track| track.archived_ms).min().flatten();
     let worst = tracks().filter(|it| it.error.is_some()).max_by_key(|it| it.is_foreign());
     known.archive_error = worst.and_then(|track| track.error.clone());
@@ -313,8 +309,9 @@ impl Visit {
             self.track.misses = 0;
         }
         self.track.error = None;
-        self.track.needed_after = span.map_or(self.track.seen.0, |it| it.last).saturating_sub(1);
-        let pin = self.replica.consensus.keep_log_after(self.track.needed_after);
-        self.replica.hold.set(pin, span.map(|span| span.last));
+        // The last archived entry stays, too, for `is_own`.
+        let archived = span.map(|span| span.last);
+        let after = archived.unwrap_or(self.track.seen.0).saturating_sub(1);
+        self.replica.hold.set(&self.replica.consensus, after, archived);
     }
 }

@@ -163,7 +163,7 @@ impl Host {
         let replica = system.beside(packer, current, route.router.clone());
         if !self.live.now().backup.location.is_empty() {
             // Until it is known how much of it is archived.
-            replica.hold.set(consensus.keep_log_after(0), Some(0));
+            replica.hold.set(&consensus, 0, Some(0));
         }
         route.set_replica(Some(Arc::new(replica)));
         self.shards.set_serving(&route, consensus.glance(is_to_stay));

@@ -131,13 +131,15 @@ pub fn rewrite_log(server: &Arc<Server>) -> Reply {
     if !server.rewrites.begin() {
         return Reply::Error(refusal("Background append only file rewriting already in progress"));
     }
-    let (server, consensus) = (Arc::clone(server), server.replica.load().consensus.clone());
+    let (server, shards) = (Arc::clone(server), server.shards.load_full());
     tokio::spawn(async move {
         let began = server::now();
-        let taken = consensus.snapshot(SNAPSHOT_TIME_MAX).await;
-        match &taken {
-            Ok(index) => consensus.purge(server.backups.last_unneeded().min(*index)).await,
-            Err(error) => tracing::warn!(%error, "BGREWRITEAOF took no snapshot"),
+        let taken = shards.snapshot(SNAPSHOT_TIME_MAX).await;
+        if let Err(error) = &taken {
+            tracing::warn!(%error, "BGREWRITEAOF took no snapshot");
+        }
+        for replica in shards.replicas() {
+            replica.consensus.purge(replica.hold.last_unneeded()).await;
         }
         server.rewrites.end(began.elapsed(), taken.is_err());
     });
