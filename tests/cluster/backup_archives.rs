@@ -205,6 +205,17 @@ fn idle_shards_ask_nothing_of_the_location_and_a_gap_in_one_is_told() {
 }
 
 #[test]
+fn shards_add_nothing_to_a_folder_that_has_lost_its_backups() {
+    let backups = Backups::new();
+    let cluster = with_a_short_log(&backups, 2);
+    std::fs::remove_dir_all(&backups.location).unwrap();
+    std::fs::create_dir(&backups.location).unwrap();
+    count(&cluster.nodes[0], 1);
+    eventually("no archive", || metric(&cluster.nodes[0], "backup_archive_age_seconds").is_none());
+    assert!(backups.objects("shards").is_empty());
+}
+
+#[test]
 fn one_shard_that_is_set_back_stops_the_archives_of_all() {
     let backups = Backups::new();
     let mut cluster = start(&backups, 1, &["shards.count=2"]);

@@ -192,15 +192,17 @@ impl Archiver {
 
     /// Finds out how far the archives are that have something due. Where it cannot, nothing is.
     async fn look(&self, visits: &mut [Visit]) {
-        let Some((system, others)) = visits.split_first_mut() else { return };
-        if system.due.is_some() {
-            system.look(&self.repository).await;
-        }
+        let is_any_due = visits.iter().any(|visit| visit.due.is_some());
+        let Some((system, others)) = visits.split_first_mut().filter(|_| is_any_due) else {
+            return;
+        };
+        // Also while it is idle: only its archive shows that the folder is still there.
+        let is_known = system.look(&self.repository).await;
         if system.track.span.is_some() {
             let due = others.iter_mut().filter(|visit| visit.due.is_some());
             all(due.map(|visit| visit.look(&self.repository)).collect()).await;
-        } else if system.due.is_some() {
-            // There is no backup yet.
+        } else if is_known {
+            // There is no backup.
             others.iter_mut().for_each(|visit| visit.note(None));
         } else {
             others.iter_mut().for_each(|visit| visit.due = None);
@@ -244,12 +246,18 @@ impl Track {
 }
 
 impl Visit {
-    async fn look(&mut self, repository: &Repository) {
+    /// Returns whether it has found out how far its archive is.
+    async fn look(&mut self, repository: &Repository) -> bool {
         match self.own_span(repository).await {
-            Ok(Some(span)) => self.note(span),
-            Ok(None) => self.due = None,
-            Err(error) => (self.due, self.track.error) = (None, Some(error)),
+            Ok(Some(span)) => {
+                self.note(span);
+                return true;
+            }
+            Ok(None) => {}
+            Err(error) => self.track.error = Some(error),
         }
+        self.due = None;
+        false
     }
 
     /// How far its archive is, if it is to have one. None if it cannot be told now whether that is of its history.
