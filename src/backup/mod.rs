@@ -53,7 +53,7 @@ pub use meter::Meter;
 pub use plan::{Plan, Target};
 pub use restore::Restored;
 pub use schedule::{Schedule, Task};
-pub use state::{Hold, Job, Known, Phase, State};
+pub use state::{ARCHIVED_WITHIN, Hold, Job, Known, Phase, State};
 
 /// Requests to a location at a time, by one backup or restore.
 const REQUESTS_MAX: usize = 4;

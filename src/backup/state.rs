@@ -17,7 +17,7 @@ use crate::keyspace::Keyspace;
 const LAG_MAX_MS: u64 = 60_000;
 
 /// An archive that works has an entry by then.
-const ARCHIVED_WITHIN: Duration = Duration::from_secs(10);
+pub const ARCHIVED_WITHIN: Duration = Duration::from_secs(10);
 /// Between two looks at how far it is.
 const PAUSE: Duration = Duration::from_millis(50);
 

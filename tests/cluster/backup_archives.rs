@@ -201,7 +201,8 @@ fn idle_shards_ask_nothing_of_the_location_and_a_gap_in_one_is_told() {
     backups.ask(node, &["schedule", "--every", "1day"], 0, &[]);
     eventually("a backup", || backups.verified().len() == 2);
     eventually("no warning", || !warns(node, "has a gap"));
-    backups.read("verify", &[], 0, &["100 keys"]);
+    let said = backups.read("verify", &[], 0, &["100 keys"]);
+    assert!(!said.contains("slots 8192"), "{said}");
 }
 
 #[test]

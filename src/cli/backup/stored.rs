@@ -8,7 +8,8 @@ use serde::Serialize;
 
 use super::{PAUSE, show};
 use crate::backup::{
-    BackupId, Check, Error, Location, Meter, Part, Plan, Repository, Restored, Target, time_text,
+    ARCHIVED_WITHIN, BackupId, Check, Error, Location, Meter, Part, Plan, Repository, Restored,
+    Target, time_text,
 };
 use crate::cli::import::size;
 use crate::cli::progress::bar;
@@ -151,7 +152,7 @@ impl Wanted {
             return format!(
                 "{shards} shards {}: {keys} keys{}",
                 self.moment(plan, parts),
-                open_text(parts)
+                self.open_text(parts)
             );
         };
         let point =
@@ -161,25 +162,32 @@ impl Wanted {
 
     /// Which state of several shards it is.
     fn moment(&self, plan: &Plan, shards: &[Restored]) -> String {
-        let last = time_text(shards.iter().map(|it| it.time_ms).max().unwrap_or(0));
+        let last = time_text(latest_ms(shards));
         match (self.to_time, self.backup) {
             (Some(time), _) => format!("at {}", time_text(time)),
             (None, Some(_)) => format!("with all writes up to {}", time_text(plan.backup.time_ms)),
             (None, None) => format!("with all that is archived of each, the latest of {last}"),
         }
     }
+
+    /// A line for each shard of which the archive does not show that it has all writes that were asked for.
+    fn open_text(&self, shards: &[Restored]) -> String {
+        let line = |it: &Restored| {
+            let whose = match it.slots.is_empty() {
+                true => "users, functions and limits".into(),
+                false => format!("slots {} to {}", it.slots.start, it.slots.end - 1),
+            };
+            format!("\n {whose}: as of {}, for nothing later is archived", time_text(it.time_ms))
+        };
+        let wants_newest = self.to_time.is_none() && self.backup.is_none();
+        let recent_ms = latest_ms(shards).saturating_sub(ARCHIVED_WITHIN.as_millis() as u64);
+        let is_open = |it: &&Restored| it.is_open || (wants_newest && it.time_ms < recent_ms);
+        shards.iter().filter(is_open).map(line).collect()
+    }
 }
 
-/// A line for each shard of which the archive does not show that it has all writes that were asked for.
-fn open_text(shards: &[Restored]) -> String {
-    let line = |it: &Restored| {
-        let whose = match it.slots.is_empty() {
-            true => "users, functions and limits".into(),
-            false => format!("slots {} to {}", it.slots.start, it.slots.end - 1),
-        };
-        format!("\n {whose}: as of {}, for nothing later is archived", time_text(it.time_ms))
-    };
-    shards.iter().filter(|it| it.is_open).map(line).collect()
+fn latest_ms(shards: &[Restored]) -> u64 {
+    shards.iter().map(|it| it.time_ms).max().unwrap_or(0)
 }
 
 impl Restore {
