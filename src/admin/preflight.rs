@@ -27,11 +27,17 @@ impl Preflight {
             |it: &MemberView| it.state.takes_part() && !(is_drain && it.state == State::Drained);
         let before = facts.quorum(there);
         let (goes, comes) = action.votes();
+        let is_orderly = matches!(action, Action::Remove { force: false, .. });
+        let mut heirs =
+            facts.voter_sets.first().filter(|_| is_orderly).cloned().unwrap_or_default();
+        heirs.retain(|id| facts.member(*id).is_some_and(there));
         for voters in
             facts.voter_sets.iter_mut().filter(|it| goes.is_none_or(|id| it.contains(&id)))
         {
+            // The replica of a shard first moves to a node that has none.
+            let heir = heirs.iter().copied().find(|id| !voters.contains(id));
             voters.retain(|id| ![goes, comes].contains(&Some(*id)));
-            voters.extend(comes);
+            voters.extend(comes.or(heir));
         }
         let after = facts.quorum(|member| match *action {
             Action::Drain { id, .. } if id == member.id => false,

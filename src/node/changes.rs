@@ -140,9 +140,22 @@ pub(super) async fn preflight(server: &Arc<Server>, action: &Action) -> Result<P
         }
     };
     let loss = checked.err().map(|why| loss(&why).filter(|_| action.is_forced()).ok_or(why));
+    let losses =
+        Vec::from_iter(loss.transpose()?.into_iter().chain(lost_shard(server, action).await));
+    let loss = (!losses.is_empty()).then(|| losses.join("; "));
     let who = member.map_or_else(|| "the new node".into(), |id| format!("node {id}"));
     let message = format!("{who} would {}", outcome(action).1);
-    Ok(Preflight { loss: loss.transpose()?, ..Preflight::of(action, facts, message) })
+    Ok(Preflight { loss, ..Preflight::of(action, facts, message) })
+}
+
+/// What it costs that force does not wait for the replicas of shards to leave a node.
+async fn lost_shard(server: &Server, action: &Action) -> Option<String> {
+    let (Action::Remove { id, force: true } | Action::Replace { id, force: true, .. }) = *action
+    else {
+        return None;
+    };
+    let refusal = operator::check_dispensable(server, id).await.err()?;
+    (refusal.code == Code::Conflict).then(|| format!("{}: its keys may be lost", refusal.message))
 }
 
 fn check_address(new: &NewMember, status: &Status) -> Result<(), MembershipError> {

@@ -271,3 +271,15 @@ fn a_connection_between_nodes_outlasts_calls_of_all_shards_that_were_given_up_un
         assert_ne!(head[3], go_away, "{}", payload.escape_ascii());
     }
 }
+
+#[test]
+fn a_removal_tells_what_becomes_of_the_shards_of_its_node() {
+    let mut cluster = with_a_spare(&[]);
+    let id = cluster.id(2).to_string();
+    let (orderly, forced) = (["remove", &id, "--dry-run"], ["remove", &id, "--dry-run", "--force"]);
+    cluster.nodes[0].expect(&orderly, 0, &["afterwards: 3 of 3 voters there"]);
+    cluster.nodes[0].expect(&forced, 0, &["afterwards: 2 of 2 voters there"]);
+    cluster.nodes[1].kill();
+    let loss = format!("has no majority without node {id}: its keys may be lost");
+    cluster.wait_for("a warning", |it| it.nodes[0].cli(&forced).1.contains(&loss));
+}

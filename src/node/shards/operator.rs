@@ -244,6 +244,9 @@ pub async fn vacate(server: &Server, node: NodeId) -> Result<(), Refusal> {
 /// Whether every shard has a majority without a node, which is to lose its replicas at once.
 pub async fn check_dispensable(server: &Server, node: NodeId) -> Result<(), Refusal> {
     let shards = server.shards.load_full();
+    if !server.is_split() {
+        return Ok(());
+    }
     catch_up(&shards).await?;
     let stays = |id: &&NodeId| **id != node && shards.system.consensus.is_present(**id);
     let needs_it = |voters: BTreeSet<NodeId>| {
