@@ -283,3 +283,21 @@ fn a_removal_tells_what_becomes_of_the_shards_of_its_node() {
     let loss = format!("has no majority without node {id}: its keys may be lost");
     cluster.wait_for("a warning", |it| it.nodes[0].cli(&forced).1.contains(&loss));
 }
+
+#[test]
+fn a_balance_that_is_paused_ends_its_move_and_begins_no_other() {
+    let mut cluster = Cluster::start_with(1, &["--shards", "8", "--set", "shards.voters=1"]);
+    await_steady(&cluster, 8);
+    cluster.join(&["--set", "shards.voters=1"]);
+    await_votes(&cluster);
+    let node = &cluster.nodes[0];
+    let view = || node.get("/v1/shards");
+    node.expect(&["balance", "--start", "--no-wait"], 0, &[]);
+    cluster.wait_for("a move", |_| !view()["moving"].is_null());
+    node.expect(&["balance", "--pause"], 0, &[]);
+    await_steady(&cluster, 8);
+    let left = view()["moves"].as_array().unwrap().len();
+    assert!((1..4).contains(&left), "{left} of four moves are left");
+    assert_eq!(node.say("CONFIG SET shards.balance yes"), "OK");
+    node.expect(&["balance", "--pause"], 3, &["shards.balance is on"]);
+}

@@ -154,6 +154,10 @@ fn change(server: &Server, map: &Map, plan: &mut Plan, asked: Reshard) -> Result
                 format!("a shard splits at a slot from 1 to {}", SLOTS - 1),
             ));
         }
+        Reshard::Balance(false) if server.config.config().shards.balance => {
+            return Err(Refusal::new(Code::Conflict, "the setting shards.balance is on")
+                .help("CONFIG SET shards.balance no, at every node"));
+        }
         Reshard::Balance(is_on) => {
             plan.is_balancing = is_on;
             return Ok(());

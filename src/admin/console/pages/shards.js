@@ -25,7 +25,7 @@ const FOR_GOOD = [
     "Transactions must stay within a shard",
     "So must scripts and most commands with several keys: give such keys the same {tag}. MSET and DEL are atomic only within a shard.",
   ],
-  ["Backups end", "So do exports, migrations, the change feed and replicas of Redis."],
+  ["Migrations end", "So do the change feed, replicas of Redis, and restores by log index."],
 ];
 
 /** The name of the one `field` is that in the request, and that of the flag. */
@@ -104,7 +104,7 @@ const pause = () =>
     title: "Pause balancing",
     verb: "Pause",
     done,
-    text: "The move that is under way is finished. While the setting shards.balance is on, balancing goes on.",
+    text: "The move that is under way is finished.",
     cli: () => cli("cluster balance --pause"),
     act: () => ask("DELETE", "shards/balance"),
   });
