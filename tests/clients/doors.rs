@@ -25,20 +25,26 @@ const PAUSE: Duration = Duration::from_millis(20);
 
 #[test]
 fn one_address() {
-    survive_kills("address", "forward");
+    survive_kills("address", "forward", false);
 }
 
 #[test]
 fn sentinel() {
-    survive_kills("sentinel", "forward");
+    survive_kills("sentinel", "forward", false);
 }
 
 #[test]
 fn cluster() {
-    survive_kills("cluster", "redirect");
+    survive_kills("cluster", "redirect", false);
 }
 
-fn survive_kills(door: &'static str, routing: &str) {
+#[test]
+fn cluster_that_splits() {
+    survive_kills("cluster", "redirect", true);
+}
+
+/// If it `splits`, there is one shard more before each kill.
+fn survive_kills(door: &'static str, routing: &str, splits: bool) {
     if !has_libraries() {
         return;
     }
@@ -56,7 +62,10 @@ fn survive_kills(door: &'static str, routing: &str) {
         Worker::redis_rs(door, other_ports),
     ];
     let mut outages = Vec::new();
-    for _ in 0..kills {
+    for shards in 2..kills + 2 {
+        if splits {
+            cluster.nodes[0].expect(&["split", "--shards", &shards.to_string()], 0, &[]);
+        }
         // node-redis asks for the master after every event of Sentinel, and waits for one that dies just as it is named.
         cluster.await_acquaintance();
         sleep(5 * PAUSE);
@@ -154,11 +163,15 @@ impl Worker {
             script.finish();
         }
         self.thread.take().unwrap().join().unwrap();
-        let (name, steps, leader) =
-            (self.name, self.steps(), &cluster.nodes[cluster.await_leader()]);
+        let (name, steps) = (self.name, self.steps());
+        let say = |request: String| {
+            let mut answers =
+                cluster.nodes.iter().cycle().take(1000).map(|node| node.say(&request));
+            answers.find(|answer| !answer.starts_with("MOVED")).unwrap()
+        };
         let expected = Vec::from_iter((0..steps).map(|step| step.to_string())).join(" ");
-        assert_eq!(leader.say(&format!("LRANGE {name}:steps 0 {}", steps - 1)), expected);
-        let count: usize = leader.say(&format!("GET {name}:count")).parse().unwrap();
+        assert_eq!(say(format!("LRANGE {name}:steps 0 {}", steps - 1)), expected);
+        let count: usize = say(format!("GET {name}:count")).parse().unwrap();
         count.checked_sub(steps).unwrap_or_else(|| panic!("{name}: {count} of {steps} are there"))
     }
 }

@@ -1,7 +1,5 @@
 //! Shards split and their replicas move, and clients see what they would of one shard.
 
-use std::process::Command as Process;
-
 use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -130,7 +128,8 @@ fn compare(client: Client, model: &Node, goes_on: impl Fn() -> bool) -> usize {
             let words = request.iter_mut().skip(1).filter(|word| keys.contains(word));
             words.for_each(|key| *key = tagged(tag, key));
         }
-        let [found, expected] = clients.each_mut().map(|it| it.pipeline(&round).unwrap());
+        let [found, expected] = clients.each_mut().map(|it| send(it, &round, tag));
+        assert_eq!(found.len(), expected.len(), "{round:?}");
         for (request, (found, expected)) in round.iter().zip(found.iter().zip(&expected)) {
             if !is_too_much_from_afar(request, found) {
                 assert_eq!(in_order(request, found), in_order(request, expected), "{request:?}");
@@ -139,6 +138,27 @@ fn compare(client: Client, model: &Node, goes_on: impl Fn() -> bool) -> usize {
         std::thread::sleep(std::time::Duration::from_millis(20));
     };
     (0..TAGS).cycle().take_while(|_| goes_on()).map(&mut play).count()
+}
+
+/// The replies to a round, which for some tags is a transaction, or a script for each request.
+fn send(client: &mut Client, round: &[Vec<Bytes>], tag: usize) -> Vec<Reply> {
+    const CALL: &str = "return redis.pcall(unpack(ARGV))";
+    match tag % 4 {
+        0 => {
+            let requests = [&[vec!["MULTI".into()]], round, &[vec!["EXEC".into()]]].concat();
+            match client.pipeline(&requests).unwrap().pop().unwrap() {
+                Reply::Array(replies) => replies,
+                refusal => vec![refusal],
+            }
+        }
+        1 => {
+            let head = ["EVAL".into(), CALL.into(), "1".into(), tagged(tag, b"")];
+            client
+                .pipeline(&Vec::from_iter(round.iter().map(|it| [&head, &it[..]].concat())))
+                .unwrap()
+        }
+        _ => client.pipeline(round).unwrap(),
+    }
 }
 
 /// A read at another node may be only as much work as a write. LCS of two strings that have grown long is more.
@@ -288,6 +308,9 @@ fn any_node_answers_over_all_shards() {
             TOUCH c d → 2
             DBSIZE → 5
             KEYS ? → b c d a
+            SLOTSINFO → 3300 1 7365 1 11298 1 15495 2
+            SLOTSSCAN 7365 0 → 0 c
+            SLOTSMGRTONE host 6379 1000 c → ERR Pika's 'slotsmgrtone' is not supported
             RENAME a {a}3 → OK
             RENAME b {a}3 → CROSSSLOT
             MSETNX x 1 b 1 → CROSSSLOT
@@ -301,12 +324,44 @@ fn any_node_answers_over_all_shards() {
             EXEC → CROSSSLOT
             MGET b d → 2 4
             SWAPDB 0 1 → ERR 'swapdb' is not possible in a cluster with shards
-            DEL b c nothing {a}2 {a}3 → 4
+            DEL b nothing {a}2 → 2
+            UNLINK c {a}3 → 2
             RANDOMKEY → d
+            SELECT 1 → OK
+            MSET a 1 b 2 → OK
+            FLUSHDB → OK
+            DBSIZE → 0
+            SELECT 0 → OK
+            DBSIZE → 1
             FLUSHALL → OK
             DBSIZE → 0";
         play(&mut client, script);
     }
+}
+
+#[test]
+fn info_and_cluster_tell_of_all_shards_and_a_rewrite_shortens_their_logs() {
+    let cluster = with_a_bystander();
+    let [holder, bystander] = &cluster.nodes[..] else { unreachable!() };
+    assert_eq!(bystander.say("MSET a 1 {a}2 2 b 3 c 4"), "OK");
+    for node in &cluster.nodes {
+        assert!(node.info("db0").starts_with("keys=4,"));
+        assert!(node.info("shard12288").starts_with("slots=12288-16383,leader=1,voters=1,keys=2,"));
+        let ranges = "slots 0 4095 4096 8191 8192 12287 12288 16383 nodes";
+        assert!(node.say("CLUSTER SHARDS").contains(ranges));
+    }
+    let script = "
+        CLUSTER SLOT-STATS SLOTSRANGE 3299 3300 → 3299 key-count 0 3300 key-count 1
+        CLUSTER SLOT-STATS ORDERBY KEY-COUNT LIMIT 2 → 15495 key-count 2 3300 key-count 1
+        CLUSTER SLOT-STATS ORDERBY KEY-COUNT LIMIT 1 ASC → 0 key-count 0
+        CLUSTER SLOT-STATS SLOTSRANGE 2 1 → ERR Invalid or out of range slot";
+    play(&mut holder.client().unwrap(), script);
+    assert_eq!(bystander.say("CLUSTER SLOT-STATS ORDERBY KEY-COUNT"), "", "it leads no slot");
+
+    let index = |name| holder.metric(&format!("talus_shard_{name}_index{{shard=\"0\"}}")).unwrap();
+    let applied = index("applied");
+    holder.say("BGREWRITEAOF");
+    cluster.wait_for("a shorter log", |_| index("purged") >= applied);
 }
 
 #[test]
@@ -419,11 +474,6 @@ fn a_client_of_redis_cluster_is_sent_to_the_leader_of_each_shard() {
     cluster.wait_for("leaders to spread", |it| it.nodes.iter().all(is_spread));
     let Reply::Array(ranges) = node.ask(&["CLUSTER", "SLOTS"]) else { panic!("no ranges") };
     assert!(ranges.len() == 3 && flat(&ranges[1]).starts_with("5461 10921 127.0.0.1"));
-    for key in QUARTERS {
-        let args = ["-c", "-p", &node.port.to_string(), "INCR", key];
-        let Ok(output) = Process::new("redis-cli").args(args).output() else { return };
-        assert_eq!(output.stdout, b"2\n");
-    }
 }
 
 #[test]

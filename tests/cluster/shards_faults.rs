@@ -134,6 +134,19 @@ fn wait_counts_the_replicas_of_the_shard_that_has_fewest() {
 }
 
 #[test]
+fn a_write_that_only_some_shards_can_do_is_uncertain() {
+    let args = ["--set", "shards.voters=1", "--set", "raft.write_timeout_ms=1500"];
+    let mut cluster = Cluster::start_with(3, &args);
+    cluster.nodes[0].expect(&["split", "--shards", "2"], 0, &[]);
+    cluster.nodes[0].expect(&["balance", "--start"], 0, &[]);
+    let holder = await_shard_leader(&cluster);
+    cluster.nodes[holder].kill();
+    let node = &cluster.nodes[(holder + 1) % 3];
+    cluster.wait_for("a definite refusal", |_| node.say("SET b 1").starts_with("CLUSTERDOWN"));
+    play(&mut node.client().unwrap(), "MSET a 1 b 1 → UNCERTAIN \n GET a → 1");
+}
+
+#[test]
 fn a_shard_without_a_leader_is_warned_of_also_by_who_has_led_it() {
     const WARNING: &str = "hears no leader of the shard from slot 0";
     let mut cluster = Cluster::start_with(2, &["--shards", "2"]);
