@@ -142,7 +142,7 @@ impl Repository {
         Ok(ids.into_iter().map(|id| Backup { id, check: check(id) }).collect())
     }
 
-    /// Notes what came of [fetching](Self::fetch) a backup, unless that says nothing about it.
+    /// Notes what came of [restoring](Self::restore) a backup, unless that says nothing about it.
     ///
     /// # Errors
     /// When the location cannot be written to.
