@@ -349,6 +349,8 @@ fn info_and_cluster_tell_of_all_shards_and_a_rewrite_shortens_their_logs() {
         assert!(node.info("shard12288").starts_with("slots=12288-16383,leader=1,voters=1,keys=2,"));
         let ranges = "slots 0 4095 4096 8191 8192 12287 12288 16383 nodes";
         assert!(node.say("CLUSTER SHARDS").contains(ranges));
+        let spare = format!(" 127.0.0.1 {} ", bystander.port);
+        cluster.wait_for("all nodes to be named", |_| node.say("CLUSTER SLOTS").contains(&spare));
     }
     let script = "
         CLUSTER SLOT-STATS SLOTSRANGE 3299 3300 → 3299 key-count 0 3300 key-count 1

@@ -1,6 +1,6 @@
 //! CLUSTER where there are several shards: each node is a master, of the slots of the shards that it leads.
 //!
-//! No replicas are named. To Redis's clients a node is a master or a replica, never both; and here each is both.
+//! The replicas of shards are not named. To Redis's clients a node is a master or a replica, never both; and here each is both.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -78,7 +78,15 @@ impl<'a> Masters<'a> {
 
     fn range(&self, (slots, leader): &(RangeInclusive<u16>, NodeId)) -> Option<Reply> {
         let master = self.place.members.iter().find(|member| member.id == *leader)?;
-        Some(Reply::Array(bounds(slots).chain([endpoint(self.place, master)]).collect()))
+        let nodes =
+            [master].into_iter().chain(self.spares().filter(|_| *leader == self.ranges[0].1));
+        Some(Reply::Array(bounds(slots).chain(nodes.map(|it| endpoint(self.place, it))).collect()))
+    }
+
+    /// Nodes that lead nothing. CLUSTER SLOTS names them as replicas of the first master: clients forget who is not named there,
+    /// and have nobody to ask when the only master is gone.
+    fn spares(&self) -> impl Iterator<Item = &Member> {
+        self.place.members.iter().filter(|it| !it.is_down && self.of_member(it).next().is_none())
     }
 
     fn shard(&self, member: &Member) -> Reply {
