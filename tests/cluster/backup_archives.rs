@@ -13,7 +13,7 @@ use crate::shards::{QUARTERS, await_steady, await_votes};
 /// Waits until all that the running nodes have applied is archived.
 fn await_archives(cluster: &Cluster) {
     let begun = Instant::now();
-    for node in cluster.nodes.iter().filter(|node| node.is_ready()) {
+    for node in cluster.nodes.iter().filter(|node| node.client().is_ok()) {
         eventually("the archives", || {
             let waited = begun.elapsed().as_secs_f64() - 0.01;
             metric(node, "backup_archive_age_seconds").is_some_and(|age| age < waited)
