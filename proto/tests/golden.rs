@@ -198,8 +198,10 @@ fn probes() {
         matched,
         priority: None,
         leads: vec![],
+        applied: None,
     };
     check("node.ProbeReply", reply);
+    check("node.ProbeReply-applied", node::ProbeReply { applied: Some(300), ..Default::default() });
     check("node.ProbeReply-priority", node::ProbeReply { priority: Some(0), ..Default::default() });
 }
 

@@ -32,6 +32,7 @@ use crate::probe::rank;
 use crate::types::{LogId, Node, NodeId, ShardId, StoredMembership, Types, Vote};
 
 mod among;
+mod catch_up;
 mod preflight;
 mod refusal;
 
@@ -428,15 +429,6 @@ impl<S: StateMachine> Inner<S> {
         }
     }
 
-    /// Waits until a member may vote: it can be given a vote and, unless forced, has caught up.
-    async fn ready_to_vote(&self, id: NodeId, force: bool) -> Result<()> {
-        let ready = |metrics: &Metrics<S>| {
-            check_candidate(metrics, id, force)?;
-            if force { Ok(()) } else { self.check_caught_up(metrics, id) }
-        };
-        self.patiently(self.options().catch_up_timeout, ready).await
-    }
-
     /// Repeats a check until it holds. A refusal that may pass counts once `limit` is over.
     async fn patiently<T>(
         &self,
@@ -486,22 +478,6 @@ impl<S: StateMachine> Inner<S> {
         let sent = sent.filter_map(|(id, at)| Some((*id, at.as_ref()?.elapsed())));
         let heard = sent.filter(|(_, ago)| *ago < time).map(|(id, _)| id);
         heard.chain([self.node()]).collect()
-    }
-
-    /// Whether a member lacks so little of the log that it can soon be counted on. What it lacks
-    /// must still be there: a snapshot on its way may take long, however short the log.
-    fn check_caught_up(&self, metrics: &Metrics<S>, node: NodeId) -> Result<()> {
-        let index = |id: Option<LogId>| id.map_or(0, |id| id.index);
-        let has = index(matched(metrics, node));
-        if has < index(metrics.purged) {
-            return Err(MembershipError::AwaitsSnapshot(node));
-        }
-        match metrics.last_log_index.unwrap_or(0).saturating_sub(has) {
-            entries if entries > self.options().catch_up_entries => {
-                Err(MembershipError::Behind { node, entries })
-            }
-            _ => Ok(()),
-        }
     }
 
     /// What is known now, if this node leads.

@@ -36,10 +36,7 @@ pub(super) async fn run(server: Arc<Server>) {
         }
         if round % SPREAD_ROUNDS == 0 {
             for (consensus, to) in surplus(&shards) {
-                // One that is not fit now is passed over until the next time.
-                handing.start(consensus.shard(), async move {
-                    _ = consensus.transfer_leader(Some(to)).await
-                });
+                handing.start(consensus.shard(), hand_over(consensus, to));
             }
         }
         tokio::time::sleep(PERIOD).await;
@@ -56,6 +53,13 @@ async fn stand_by(consensus: Consensus<Keyspace>, priority: u32) {
     {
         tracing::warn!(%error, "this node leads on, although its priority is 0");
         tokio::time::sleep(PAUSE).await;
+    }
+}
+
+/// Nothing is urgent about it, so a voter that is not fit now is passed over until the next time.
+async fn hand_over(consensus: Consensus<Keyspace>, to: NodeId) {
+    if !consensus.applies_late(to).await {
+        _ = consensus.transfer_leader(Some(to)).await;
     }
 }
 

@@ -203,6 +203,17 @@ pub(crate) async fn run<S: StateMachine>(inner: Weak<Inner<S>>) {
     }
 }
 
+impl<S: StateMachine> Inner<S> {
+    /// Probes a member of this shard out of turn. Nothing if it does not answer within a lease.
+    pub(crate) async fn ask(&self, id: NodeId) -> Option<wire::ProbeReply> {
+        let members = self.metrics().membership_config;
+        let address =
+            self.sender().probes.addresses.rpc_of(id, members.membership().get_node(&id)?);
+        let asked = probe(self.sender(), self.peers(), id, &address);
+        timeout(self.options().lease(), asked).await.ok()?.ok()
+    }
+}
+
 /// What probes have told.
 impl<S: StateMachine> Consensus<S> {
     /// How long ago a member has answered this process; none if it never has, or if both are learners: those do not
@@ -241,14 +252,11 @@ impl<S: StateMachine> Consensus<S> {
 
     /// For each member but the leader, the index up to which it has the log. Empty if no leader tells.
     pub async fn matched(&self) -> Vec<u64> {
-        let (status, inner) = (self.status(), self.inner());
-        let elsewhere = status.leader.filter(|leader| *leader != status.node);
-        let Some((id, node)) = elsewhere.zip(status.leader_node()) else {
-            return status.matched_by_others();
-        };
-        let asked = probe(self.sender(), inner.peers(), id, &node.rpc);
-        let reply = timeout(self.options().lease(), asked).await;
-        reply.ok().and_then(Result::ok).unwrap_or_default().matched
+        let status = self.status();
+        match status.leader.filter(|leader| *leader != status.node) {
+            Some(leader) => self.0.ask(leader).await.unwrap_or_default().matched,
+            None => status.matched_by_others(),
+        }
     }
 
     pub(crate) fn answer_probe(
@@ -274,6 +282,7 @@ impl<S: StateMachine> Consensus<S> {
             matched: self.status().matched_by_others(),
             priority: Some(self.priority_of(self.node())),
             leads: probes.leads.lock().iter().map(|shard| shard.0).collect(),
+            applied: Some(self.applied()),
         })
     }
 

@@ -158,3 +158,19 @@ async fn no_connection_stays_to_an_address_that_was_only_hinted_at() {
     eventually("a probe", || proxy.forwarded() > 0).await;
     eventually("the end of its connection", || proxy.open() == 0).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_learner_votes_when_it_has_applied_the_log_and_not_when_it_has_received_it() {
+    const WRITES: usize = 60;
+    let nodes = three(Options::default()).await;
+    let at = &nodes[leader(&nodes).await];
+    for _ in 0..WRITES {
+        at.write("before").await.expect("written");
+    }
+    let id = at.consensus.allocate_node_id().await.expect("an id");
+    let slow = Disk::new(id).await.start(Options::default()).await;
+    slow.list.lock().apply_takes = Duration::from_millis(100);
+    at.consensus.add_learner(id, slow.info()).await.expect("added");
+    at.consensus.promote(id, false).await.expect("promoted");
+    assert_eq!(slow.items().len(), WRITES);
+}

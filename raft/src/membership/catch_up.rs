@@ -1,0 +1,71 @@
+//! When a member has caught up: it has the log, and has applied it.
+//!
+//! For consensus the first is enough. But the log that has grown during a long snapshot arrives in a moment and takes seconds
+//! to apply, and a member that reads or leads meanwhile keeps its clients waiting for as long.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::{MembershipError, Metrics, Result, check_candidate, matched};
+use crate::consensus::{Consensus, Inner};
+use crate::machine::StateMachine;
+use crate::types::{LogId, NodeId};
+
+/// A learner that applies no faster than the log grows gets its vote after so long: a slow voter is better than none.
+const APPLYING_MAX: Duration = Duration::from_secs(30);
+
+impl<S: StateMachine> Consensus<S> {
+    /// Whether a member says that it takes more than a heartbeat to apply what this one has applied now.
+    pub async fn applies_late(&self, id: NodeId) -> bool {
+        self.0.applies_late(id).await
+    }
+}
+
+impl<S: StateMachine> Inner<S> {
+    /// Waits until a member may vote: it can be given a vote and, unless forced, has caught up.
+    pub(super) async fn ready_to_vote(&self, id: NodeId, force: bool) -> Result<()> {
+        let has_log = |metrics: &Metrics<S>| {
+            check_candidate(metrics, id, force)?;
+            if force { Ok(()) } else { self.check_caught_up(metrics, id) }
+        };
+        let await_log = || self.patiently(self.options().catch_up_timeout, has_log);
+        await_log().await?;
+        let begun = Instant::now();
+        while !force && begun.elapsed() < APPLYING_MAX && self.applies_late(id).await {
+            await_log().await?;
+        }
+        Ok(())
+    }
+
+    async fn applies_late(&self, id: NodeId) -> bool {
+        let index = *self.applied().borrow();
+        if !self.has_yet_to_apply(id, index).await {
+            return false;
+        }
+        // A shard that rests would not tell it what is committed.
+        self.stir();
+        sleep(Duration::from_millis(self.options().heartbeat_ms)).await;
+        self.has_yet_to_apply(id, index).await
+    }
+
+    async fn has_yet_to_apply(&self, id: NodeId, index: u64) -> bool {
+        self.ask(id).await.and_then(|reply| reply.applied).is_some_and(|applied| applied < index)
+    }
+
+    /// Whether a member lacks so little of the log that it can soon be counted on. What it lacks
+    /// must still be there: a snapshot on its way may take long, however short the log.
+    pub(super) fn check_caught_up(&self, metrics: &Metrics<S>, node: NodeId) -> Result<()> {
+        let index = |id: Option<LogId>| id.map_or(0, |id| id.index);
+        let has = index(matched(metrics, node));
+        if has < index(metrics.purged) {
+            return Err(MembershipError::AwaitsSnapshot(node));
+        }
+        match metrics.last_log_index.unwrap_or(0).saturating_sub(has) {
+            entries if entries > self.options().catch_up_entries => {
+                Err(MembershipError::Behind { node, entries })
+            }
+            _ => Ok(()),
+        }
+    }
+}
