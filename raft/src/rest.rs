@@ -70,13 +70,15 @@ impl<S: StateMachine> Inner<S> {
         is_new
     }
 
-    /// How long housekeeping waits until its next look, if it is `usual` where there is anything to do.
+    /// How long housekeeping waits until its next look, if it is `usual` where there is anything to do. The waits of all
+    /// idle replicas end at multiples of that: to wake a thread costs more than a look.
     pub(crate) fn period(&self, usual: Duration) -> Duration {
         let applied = *self.applied().borrow();
         let is_still = self.rest.applied.swap(applied, Relaxed) == applied;
         let is_idle =
             is_still && self.rest.is_resting.load(Relaxed) && self.snapshots.current().is_some();
-        if is_idle { usual * SLOWER } else { usual }
+        let late_us = self.sender().probes.begun.elapsed().as_micros() % usual.as_micros();
+        if is_idle { usual * SLOWER - Duration::from_micros(late_us as u64) } else { usual }
     }
 }
 

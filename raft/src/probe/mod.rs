@@ -57,6 +57,8 @@ pub(crate) struct Probes {
     pub awake: Arc<()>,
     /// So does each that keeps more than its part of the log.
     pub hoarders: Arc<()>,
+    /// The housekeeping of all of them counts its periods from here.
+    pub begun: Instant,
     /// How often a node has answered that had not for a while, or as another process.
     pub arrivals: AtomicU64,
     /// Whether learners ask each other, too: they may share a shard with data.
@@ -94,6 +96,7 @@ impl Probes {
             led_by: Mutex::default(),
             awake: Arc::default(),
             hoarders: Arc::default(),
+            begun: Instant::now(),
             arrivals: 0.into(),
             asks_all: false.into(),
         }
