@@ -44,6 +44,14 @@ impl<S: StateMachine> Consensus<S> {
     pub fn share_log_among(&self, shards: usize) {
         self.inner().growth.sharers.store(shards as u64, Ordering::Relaxed);
     }
+
+    /// Has a snapshot taken if the last one is much larger than the files of the state are now: new members would be sent all of it.
+    pub fn fit_snapshot_to(&self, file_bytes: u64) {
+        if self.0.snapshots.is_larger_than(file_bytes) {
+            let raft = self.raft().clone();
+            self.0.handle().spawn(async move { raft.trigger().snapshot().await });
+        }
+    }
 }
 
 /// Starts its tasks on the current runtime. They end with the shard.

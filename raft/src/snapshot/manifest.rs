@@ -36,6 +36,11 @@ impl Manifest {
         }
     }
 
+    /// The size of all its files.
+    pub fn bytes(&self) -> u64 {
+        self.files.iter().map(|file| file.size).sum()
+    }
+
     /// How much has to be sent to a receiver that wants these.
     pub fn bytes_of(&self, wants: &[wire::SnapshotWant]) -> u64 {
         let offsets = BTreeMap::from_iter(wants.iter().map(|want| (&want.name, want.offset)));

@@ -151,12 +151,23 @@ impl Snapshots {
         self.current.lock().clone()
     }
 
+    /// The size of the current snapshot.
+    pub fn bytes(&self) -> u64 {
+        self.current().map_or(0, |it| it.manifest().bytes())
+    }
+
     /// Whether the current snapshot keeps much on disk that the state machine has given up: another one would
     /// free it, at the price of reading what has changed once for its checksums.
     pub fn is_stale(&self) -> io::Result<bool> {
         let Some(current) = self.current() else { return Ok(false) };
         let (alone, all) = files::held_alone(&current.data())?;
         Ok(alone >= STALE_BYTES_MIN && alone >= all / 2)
+    }
+
+    /// Whether it is much larger than a state machine with so many bytes of files. It need not be stale for that: after a
+    /// split, other shards have the files that this one has given up.
+    pub fn is_larger_than(&self, bytes: u64) -> bool {
+        self.bytes().saturating_sub(bytes) >= STALE_BYTES_MIN.max(bytes / 4)
     }
 
     /// Whether it keeps anything that the state machine has given up.

@@ -97,8 +97,7 @@ pub(crate) async fn send(
 /// How long the receiver may take over an answer. It may have to read all that it has of the snapshot
 /// before it knows what is missing.
 fn patience(manifest: &Manifest, options: &Options) -> Duration {
-    let bytes: u64 = manifest.files.iter().map(|file| file.size).sum();
-    options.install_timeout + Duration::from_secs(bytes / READ_BYTES_PER_SECOND)
+    options.install_timeout + Duration::from_secs(manifest.bytes() / READ_BYTES_PER_SECOND)
 }
 
 struct AbortOnDrop(tokio::task::AbortHandle);

@@ -266,6 +266,9 @@ impl Shards {
             sum.add(&route.stats.lock());
         }
         *self.measured.lock() = sum;
+        if self.is_split() {
+            measure(&self.system);
+        }
     }
 
     /// The way to a node, and what is to be said to it about a shard.
@@ -289,6 +292,13 @@ impl Shards {
         let served = route.and_then(|route| Some((Arc::clone(&route), route.serving()?)));
         served.ok_or_else(|| tonic::Status::not_found(format!("shard {shard} is not on this node")))
     }
+}
+
+/// The figures of a replica. Its snapshot shrinks with it, as it deletes what it has given away.
+fn measure(replica: &Replica) -> Stats {
+    let stats = replica.current.load().stats();
+    replica.consensus.fit_snapshot_to(stats.file_bytes);
+    stats
 }
 
 fn read_system(system: &Replica) -> storage::Result<(Map, Common)> {
@@ -331,7 +341,7 @@ impl Route {
     }
 
     fn measure(&self) {
-        let stats = self.replica().map(|replica| replica.current.load().stats());
+        let stats = self.replica().as_deref().map(measure);
         *self.stats.lock() = stats.unwrap_or_default();
     }
 
