@@ -27,6 +27,10 @@ const SETTLED: Duration = Duration::from_secs(60);
 
 /// A member that lags by so many times the log that is kept gets a snapshot instead.
 const LAG_MAX: u64 = 4;
+/// A replica that moves may lag by so many times that.
+const MOVE_LAG_MAX: u64 = 16;
+/// About the size of an entry with one short command.
+const SMALL_ENTRY_BYTES: u64 = 128;
 
 /// While room is short the log is one part of so many of its usual length, and so fits into the reserve.
 const SHORT_LOG_PART: u64 = 8;
@@ -105,7 +109,8 @@ async fn house<S: StateMachine>(inner: Weak<Inner<S>>, growth: Arc<Growth>) {
         // One shard may keep as much for a laggard as the node may. Several that keep more than their parts share that.
         let hoarders = &inner.sender().probes.hoarders;
         _hoarder = (before(most / sharers) > Some(purged)).then(|| Arc::clone(hoarders));
-        let given_up = before(most / (Arc::strong_count(hoarders) as u64 - 1).max(1));
+        let share = most / (Arc::strong_count(hoarders) as u64 - 1).max(1);
+        let given_up = before(log_bytes_for_laggards(&inner, share));
         let unneeded = before(kept / sharers).min(Some(growth.last_unpinned()));
         if let Some(index) = unneeded.max(given_up).filter(|index| *index > purged) {
             let _ = inner.raft().trigger().purge_log(index).await;
@@ -121,6 +126,19 @@ async fn house<S: StateMachine>(inner: Weak<Inner<S>>, growth: Arc<Growth>) {
             tracing::info!(%error, "an unfinished change of voters stays for now");
         }
     }
+}
+
+/// How much log is kept for laggards. In a move that is more than `usual`, up to what another snapshot would cost: else a
+/// large shard that is written to would send one after the other.
+fn log_bytes_for_laggards<S: StateMachine>(inner: &Inner<S>, usual: u64) -> u64 {
+    let has_room = inner.sender().probes.room() == Room::Enough;
+    let bytes = inner.snapshots.bytes().clamp(usual, usual.saturating_mul(MOVE_LAG_MAX));
+    let status = inner.status.borrow();
+    let moves =
+        inner.shard() != ShardId::SYSTEM && status.is_leader() && !status.learners.is_empty();
+    // The place of each entry is in memory.
+    let has_memory = status.last_log.saturating_sub(status.purged) <= usual / SMALL_ENTRY_BYTES;
+    if moves && has_room && has_memory { bytes } else { usual }
 }
 
 async fn log_addresses<S: StateMachine>(inner: Weak<Inner<S>>) {

@@ -50,9 +50,9 @@ pub struct Options {
     /// A snapshot is taken after this time if the log grew at all.
     pub snapshot_interval: Duration,
     /// Log kept behind a snapshot, for members that lag. For one that is being sent log or a snapshot, up to
-    /// four times as much is kept.
+    /// four times as much is kept, and more for a large replica that moves.
     pub log_bytes_kept: u64,
-    /// Size of the pieces a snapshot is sent in.
+    /// Size of the pieces a snapshot is sent in. The thread of consensus copies each, and writes wait meanwhile.
     pub snapshot_chunk_bytes: usize,
     /// Limit on the bandwidth of a snapshot's transfer.
     pub snapshot_bytes_per_second: Option<u64>,
