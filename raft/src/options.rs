@@ -91,7 +91,7 @@ impl Default for Options {
             snapshot_log_bytes: 512 << 20,
             snapshot_interval: Duration::from_secs(3600),
             log_bytes_kept: 256 << 20,
-            snapshot_chunk_bytes: 512 << 10,
+            snapshot_chunk_bytes: 128 << 10,
             snapshot_bytes_per_second: None,
             move_bytes_per_second: None,
             idle_timeout: Duration::from_secs(10),
