@@ -30,9 +30,6 @@ use crate::{Options, convert};
 
 type Snapshot = openraft::Snapshot<crate::types::LeaderId, u64, crate::Node, SnapshotDir>;
 
-/// A chunk of more is left to the shard's thread, however idle.
-const IN_PLACE_BYTES_MAX: usize = 64 << 10;
-
 /// Entries that [`Mutant::ApplyTwiceAfterRestart`] applies twice.
 const APPLIED_TWICE: u64 = 5;
 
@@ -47,6 +44,7 @@ pub struct Adapter<S: StateMachine> {
     pub promised: Option<SnapshotDir>,
     entries_max: usize,
     bytes_max: usize,
+    in_place_bytes_max: usize,
     on_stage: OnStage,
     tasks: Tasks,
 }
@@ -71,6 +69,7 @@ impl<S: StateMachine> Adapter<S> {
             promised,
             entries_max,
             bytes_max,
+            in_place_bytes_max: options.in_place_bytes_max,
             on_stage,
             tasks,
         }
@@ -105,7 +104,7 @@ impl<S: StateMachine> Adapter<S> {
         }
         let membership = self.membership.clone();
         let chunk = Chunk { entries, responders, ids, membership, since: Instant::now() };
-        let rest = match self.alone.get() && bytes <= IN_PLACE_BYTES_MAX {
+        let rest = match self.alone.get() && bytes <= self.in_place_bytes_max {
             true => self.worker.apply_in_place(chunk)?,
             false => Some(chunk),
         };

@@ -43,6 +43,8 @@ pub struct Options {
     pub apply_entries_max: usize,
     /// Bytes of entries that are applied at once.
     pub apply_bytes_max: usize,
+    /// Bytes of entries that a sole voter applies on the thread of consensus. More are left to that of the shard, however idle.
+    pub in_place_bytes_max: usize,
     /// Chunks that wait for the state machine; then consensus hands over no more.
     pub apply_chunks_max: usize,
     /// A snapshot is taken when the log grew by this much since the last one.
@@ -87,6 +89,7 @@ impl Default for Options {
             append_entries_max: 1024,
             apply_entries_max: 1024,
             apply_bytes_max: 4 << 20,
+            in_place_bytes_max: 64 << 10,
             apply_chunks_max: 8,
             snapshot_log_bytes: 512 << 20,
             snapshot_interval: Duration::from_secs(3600),
@@ -144,7 +147,12 @@ impl Options {
     /// Those of a shard with data, beside a system shard that has these.
     pub(crate) fn with_data(&self) -> Self {
         let limits = self.snapshot_bytes_per_second.into_iter().chain(self.move_bytes_per_second);
-        Self { snapshot_bytes_per_second: limits.min(), ..self.clone() }
+        Self {
+            snapshot_bytes_per_second: limits.min(),
+            // A few commands: on the thread that they share, shards would apply one after the other.
+            in_place_bytes_max: 1 << 10,
+            ..self.clone()
+        }
     }
 
     /// The lease a follower grants to its leader.
