@@ -20,8 +20,8 @@ use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, BlockBasedTablePinningTier, BottommostLevelCompaction,
     ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, DBCompressionType, DBPinnableSlice,
-    DBRawIterator, DataBlockIndexType, ErrorKind, FlushOptions, InfoLogger, LogLevel, ReadOptions,
-    ReadTier, SnapshotWithThreadMode, WriteBatch, WriteOptions,
+    DBRawIterator, DataBlockIndexType, Env, ErrorKind, FlushOptions, InfoLogger, LogLevel,
+    ReadOptions, ReadTier, SnapshotWithThreadMode, WriteBatch, WriteOptions,
 };
 
 use crate::collections;
@@ -99,6 +99,9 @@ pub(crate) type Snapshot<'a> = SnapshotWithThreadMode<'a, DB>;
 impl Rocks {
     /// Opens a database, or creates it. A directory of another format is left as it is.
     pub fn open(dir: &Path, options: &Options, shared: &Shared) -> Result<Self> {
+        if options.background {
+            provide_threads()?;
+        }
         let dead = Arc::new(ArcSwap::from_pointee(DeadSpaces::default()));
         let families = FAMILIES
             .map(|name| ColumnFamilyDescriptor::new(name, family(name, options, shared, &dead)));
@@ -407,9 +410,22 @@ fn database(options: &Options, shared: &Shared) -> rocksdb::Options {
     db.set_max_manifest_file_size(4 << 20);
     db.set_max_total_wal_size(options.memtable_bytes as u64);
     if options.is_loading {
-        db.set_max_subcompactions(available_parallelism().map_or(1, |cores| cores.get() as u32));
+        db.set_max_subcompactions(cores());
     }
     db
+}
+
+/// A store runs one flush and one compaction at a time, on threads that are the process's. Left to itself, RocksDB has one of
+/// each kind, for all shards on any machine.
+fn provide_threads() -> Result<()> {
+    let mut env = Env::new()?;
+    env.set_low_priority_background_threads(cores().div_ceil(2) as i32);
+    env.set_high_priority_background_threads(cores().div_ceil(4) as i32);
+    Ok(())
+}
+
+fn cores() -> u32 {
+    available_parallelism().map_or(1, |cores| cores.get() as u32)
 }
 
 fn family(
