@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use crate::core::Core;
 use crate::error::Result;
+use crate::rocks::FIRST_BYTES;
 use crate::row::Column;
 
 /// Fewer dead keys than this are left to ordinary compactions.
@@ -19,6 +20,12 @@ const DEAD_KEYS_MIN: u64 = 100_000;
 const PERIOD: Duration = Duration::from_secs(120);
 /// After a compaction has failed. RocksDB takes as long to notice that there is room again.
 const RETRY: Duration = Duration::from_secs(5);
+/// Between two looks at what is waited for.
+const PAUSE: Duration = Duration::from_millis(50);
+/// About so much is compacted at once.
+const PART_BYTES: u64 = 128 << 20;
+/// The same of foreign rows, of which only those at the edges of a part are written again.
+const FOREIGN_PART_BYTES: u64 = 1 << 30;
 
 /// How many rows were deleted since the last collection, of each column that users fill.
 #[derive(Default)]
@@ -60,22 +67,46 @@ impl Deleted {
 /// Compacts all that users have written, until done or told to stop.
 pub(crate) fn collect_all(core: &Core, is_stopping: impl Fn() -> bool) -> Result<()> {
     core.dead_keys.store(0, Ordering::Relaxed);
-    collect(core, &COLUMNS, &(0..0), is_stopping)
+    collect(core, &COLUMNS, is_stopping)
 }
 
-/// Compacts some columns, a range of slots at a time, but for those that lie within the `spared` ones.
-fn collect(
-    core: &Core,
-    columns: &[Column],
-    spared: &Range<u16>,
-    is_stopping: impl Fn() -> bool,
-) -> Result<()> {
+/// The same for some columns.
+fn collect(core: &Core, columns: &[Column], is_stopping: impl Fn() -> bool) -> Result<()> {
     expose_garbage(core, &is_stopping)?;
     core.deleted.clear(columns);
-    let slot = |first_byte: u8| u16::from(first_byte) << 8;
-    let is_spared =
-        |part: &Range<u8>| spared.start <= slot(part.start) && slot(part.end) <= spared.end;
-    for part in core.rocks.parts().filter(|part| !is_spared(part)) {
+    compact(core, columns, core.rocks.parts(FIRST_BYTES, PART_BYTES), is_stopping)
+}
+
+/// The same for the slots that were given away. Their rows are deleted already, unless those were all slots.
+fn collect_foreign(core: &Core, is_stopping: impl Fn() -> bool) -> Result<()> {
+    let own = core.only_slots.lock().clone();
+    expose_garbage(core, &is_stopping)?;
+    // A compaction would write again all that they see, and no other would follow.
+    let are_readers_left = core.held.so_far();
+    while are_readers_left() {
+        if is_stopping() {
+            return Ok(());
+        }
+        std::thread::sleep(PAUSE);
+    }
+    if own.is_empty() {
+        core.with_room(|| COLUMNS.into_iter().try_for_each(|it| core.rocks.clear(it)))?;
+        core.flush()?;
+    }
+    core.deleted.clear(&COLUMNS);
+    let sides = [0..own.start.div_ceil(256) as u8, (own.end / 256) as u8..FIRST_BYTES.end];
+    let parts = sides.into_iter().flat_map(|side| core.rocks.parts(side, FOREIGN_PART_BYTES));
+    compact(core, &COLUMNS, parts, is_stopping)
+}
+
+/// One part at a time.
+fn compact(
+    core: &Core,
+    columns: &[Column],
+    parts: impl Iterator<Item = Range<u8>>,
+    is_stopping: impl Fn() -> bool,
+) -> Result<()> {
+    for part in parts {
         let mut pause = Duration::ZERO;
         loop {
             wait_for_room(core, pause, &is_stopping)?;
@@ -104,7 +135,7 @@ fn wait_for_room(core: &Core, at_least: Duration, is_stopping: impl Fn() -> bool
         return Ok(());
     }
     while must_wait() {
-        std::thread::sleep(Duration::from_millis(50));
+        std::thread::sleep(PAUSE);
     }
     expose_garbage(core, is_stopping)
 }
@@ -170,12 +201,11 @@ impl Collector {
         let thread = std::thread::Builder::new().name("talus-collect".into()).spawn(move || {
             let is_stopping = || is_stopping.load(Ordering::Relaxed);
             let collected = match is_all_due {
+                true if foreign > 0 => collect_foreign(&core, is_stopping)
+                    .and_then(|()| collect_all(&core, is_stopping)),
                 true => collect_all(&core, is_stopping),
-                false if foreign > 0 => {
-                    let own = core.only_slots.lock().clone();
-                    collect(&core, &COLUMNS, &own, is_stopping)
-                }
-                false => collect(&core, &columns, &(0..0), is_stopping),
+                false if foreign > 0 => collect_foreign(&core, is_stopping),
+                false => collect(&core, &columns, is_stopping),
             };
             core.foreign_to_collect.fetch_sub(foreign, Ordering::Relaxed);
             core.collections_asked.fetch_sub(asked, Ordering::Relaxed);

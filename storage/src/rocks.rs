@@ -39,6 +39,9 @@ const DEFAULT: &str = "default";
 /// that it may drop then. Backups would store them twice, so they are left alone for a day.
 const LOWEST_FILES_REST_S: u32 = 24 * 60 * 60;
 
+/// What the rows of users begin with: the upper byte of a slot.
+pub(crate) const FIRST_BYTES: Range<u8> = 0..64;
+
 impl Column {
     const fn name(self) -> &'static str {
         match self {
@@ -257,13 +260,20 @@ impl Rocks {
         Ok(())
     }
 
-    /// Cuts the rows of users, by their first byte, into parts of several files: a file is rewritten with every part
-    /// that it reaches into.
-    pub fn parts(&self) -> impl Iterator<Item = Range<u8>> {
-        const END: u8 = 64;
-        let count = (self.user_file_bytes() / (128 << 20)).clamp(1, END.into()) as u8;
-        let width = END / count;
-        (0..END).step_by(width.into()).map(move |start| start..start + width)
+    /// Cuts rows of users, by their first byte, into parts of about so many bytes. Those should be several files: a file is
+    /// rewritten with every part that it reaches into.
+    pub fn parts(&self, rows: Range<u8>, bytes: u64) -> impl Iterator<Item = Range<u8>> {
+        let count = (self.user_file_bytes() / bytes).clamp(1, FIRST_BYTES.end.into()) as u8;
+        let (width, end) = (FIRST_BYTES.end / count, rows.end);
+        rows.step_by(width.into()).map(move |start| start..end.min(start + width))
+    }
+
+    /// Deletes all rows of a column that users fill. Most of its files are given up unread, so snapshots lose them, too.
+    pub fn clear(&self, column: Column) -> Result<()> {
+        let (family, from, until) = (self.family(column), [FIRST_BYTES.start], [FIRST_BYTES.end]);
+        self.db.delete_file_in_range_cf(family, from, until)?;
+        // Afterwards: rows may have come back whose deletions were in those files.
+        Ok(self.db.delete_range_cf_opt(family, from, until, &self.writes)?)
     }
 
     /// Compacts one part of a column that users fill, which drops the rows of dead spaces. Returns whether nothing
@@ -312,6 +322,12 @@ impl Rocks {
     /// About how many bytes of files its rows take.
     pub fn live_bytes(&self, column: Column) -> u64 {
         self.estimate(column, "rocksdb.estimate-live-data-size")
+    }
+
+    /// About how many bytes of files lie between two keys, deleted rows included.
+    pub fn file_bytes_between(&self, column: Column, from: &[u8], until: &[u8]) -> u64 {
+        self.db.get_approximate_sizes_cf(self.family(column), &[rocksdb::Range::new(from, until)])
+            [0]
     }
 
     /// Bytes of the current files of the columns that users fill.

@@ -31,6 +31,8 @@ use crate::view::View;
 
 /// Drains wait no longer than this for a batch of foreign keys.
 const TURN: Duration = Duration::from_millis(200);
+/// Less may be an error of the estimate, which goes by blocks.
+const REMAINS_BYTES_MIN: u64 = 64 << 10;
 
 /// First slots and ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -80,8 +82,11 @@ impl Store {
             || (foreign_to_collect.load(Relaxed) > 0 && !collections_wait.load(Relaxed))
     }
 
-    /// What its counts have of foreign keys, for [`Txn::settle`]. Reads them all.
+    /// What its counts have of foreign keys, for [`Txn::settle`]. Reads them all, unless there are no others.
     pub fn count_foreign(&self) -> Result<Vec<u8>> {
+        if self.slots().is_empty() {
+            return Ok(encode(self.core.read().root.spaces.iter().map(|(_, space)| space)));
+        }
         self.drain()?;
         let _turn = self.core.turns.take(|| self.core.signal.is_stopping());
         let snapshot = self.snapshot()?;
@@ -90,10 +95,14 @@ impl Store {
         for slots in [counted[0]..own[0], own[1]..counted[1]] {
             count(&snapshot, slots, &mut spaces)?;
         }
-        let mut counts = Vec::new();
-        spaces.values().for_each(|space: &Space| space.encode(&mut counts));
-        Ok(counts)
+        Ok(encode(spaces.values()))
     }
+}
+
+fn encode<'s>(spaces: impl Iterator<Item = &'s Space>) -> Vec<u8> {
+    let mut counts = Vec::new();
+    spaces.for_each(|space| space.encode(&mut counts));
+    counts
 }
 
 /// The rows of `meta` in some slots.
@@ -187,10 +196,20 @@ impl Core {
             let root = &snapshot.published.root;
             let Some(Share { own, .. }) = root.share.filter(|_| root.is_settled()) else { break };
             let foreign = [0..own[0], own[1]..SLOTS];
-            if let Some(slots) = foreign.iter().find(|slots| rows_of(&snapshot, slots).valid()) {
+            // Then the collection drops all rows unread.
+            let keeps_nothing = root.slots().is_empty();
+            let is_left = |slots: &&Range<u16>| !keeps_nothing && rows_of(&snapshot, slots).valid();
+            if let Some(slots) = foreign.iter().find(is_left) {
                 self.with_room(|| self.delete_some(&snapshot, slots, &must_stop))?;
             } else {
                 foreign.iter().try_for_each(|slots| rows_of(&snapshot, slots).status())?;
+                let has_remains = match keeps_nothing {
+                    true => {
+                        rows_of(&snapshot, &foreign[1]).valid() || self.rocks.user_file_bytes() > 0
+                    }
+                    false => foreign.iter().any(|slots| self.has_remains_of(slots)),
+                };
+                Counters::add(&self.foreign_to_collect, has_remains.into());
                 *self.only_slots.lock() = root.slots();
                 break;
             }
@@ -201,6 +220,13 @@ impl Core {
     pub fn has_foreign_rows(&self) -> bool {
         let slots = self.read().root.slots();
         *self.only_slots.lock() != slots
+    }
+
+    /// Whether files have much of these slots, as after a stop between a deletion and its collection.
+    fn has_remains_of(&self, slots: &Range<u16>) -> bool {
+        let [from, until] = [slots.start, slots.end].map(|slot| RowKey::slot(slot, 0));
+        self.rocks.file_bytes_between(Column::Meta, from.bytes(), until.bytes())
+            >= REMAINS_BYTES_MIN
     }
 
     /// Deletes the first keys of some slots. Large values are buried: their rows may lie

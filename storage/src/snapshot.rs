@@ -83,6 +83,14 @@ impl Drop for Snapshot<'_> {
 #[derive(Default)]
 pub(crate) struct Held(Mutex<Vec<Arc<[u32]>>>);
 
+impl Held {
+    /// What tells whether any snapshot is left of those that there are now.
+    pub fn so_far(&self) -> impl Fn() -> bool {
+        let held = Vec::from_iter(self.0.lock().iter().map(Arc::downgrade));
+        move || held.iter().any(|spaces| spaces.strong_count() > 0)
+    }
+}
+
 impl Core {
     /// Whether some snapshot sees a space that is dead.
     pub fn are_dead_spaces_held(&self) -> bool {

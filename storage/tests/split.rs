@@ -25,6 +25,14 @@ fn digest(store: &Store, slots: &Range<u16>) -> [u8; 16] {
     store.digester(slots.clone()).and_then(|it| it.wait()).expect("reads").hash
 }
 
+fn await_clearing(store: &Store) {
+    let begun = Instant::now();
+    while store.has_foreign_rows() || store.values_to_free() > 0 {
+        assert!(begun.elapsed() < Duration::from_secs(60), "foreign rows stay");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
 /// Strings, and large hashes that are renamed: their rows stay under a slot of the other half. Returns the keys.
 fn fill(txn: &mut Txn<'_>) -> storage::Result<Vec<Vec<u8>>> {
     let mut keys = Vec::from_iter((0..100).map(|key: u32| key.to_string().into_bytes()));
@@ -63,12 +71,47 @@ fn the_digest_of_a_range_is_the_same_before_and_after() {
         let counts = half.count_foreign().expect("counts");
         (0..2).for_each(|_| commit(&half, |txn| txn.settle(&counts)));
         assert_eq!(half.stats().keys(), own.len() as u64);
-        let begun = Instant::now();
-        while half.has_foreign_rows() || half.values_to_free() > 0 {
-            assert!(begun.elapsed() < Duration::from_secs(60), "foreign rows stay");
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        await_clearing(&half);
         assert_eq!(half.take_values_freed(), 1);
         assert_eq!(digest(&half, &slots), before);
+    }
+}
+
+/// Has a store give slots away while somebody reads them. Returns what per cent of its files stay.
+fn shrink_to(kept: &Range<u16>, restarts: bool) -> u64 {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut store, keys) = (open(dir.path()), || (0..40_000).map(u32::to_be_bytes));
+    commit(&store, |txn| keys().try_for_each(|key| txn.set_string(&key, &key, None).map(drop)));
+    store.compact().expect("compacts");
+    let (before, reader) = (store.stats().live_file_bytes, store.snapshot().expect("reads"));
+    commit(&store, |txn| {
+        txn.narrow(kept.clone());
+        Ok(())
+    });
+    let counts = store.count_foreign().expect("counts");
+    commit(&store, |txn| txn.settle(&counts));
+    let own = keys().filter(|key| kept.contains(&slot_of(key)));
+    assert_eq!(store.stats().keys(), own.count() as u64);
+
+    // Time enough to do what it must not.
+    std::thread::sleep(Duration::from_secs(1));
+    assert!(keys().all(|key| reader.view(0, 0).exists(&key) == Ok(true)));
+    if restarts {
+        store.close().expect("closes");
+    }
+    drop(reader);
+    if restarts {
+        drop(store);
+        store = open(dir.path());
+    }
+    await_clearing(&store);
+    100 * store.stats().live_file_bytes / before
+}
+
+#[test]
+fn files_shrink_to_what_is_kept_once_older_readers_are_done_and_after_a_restart() {
+    for restarts in [false, true] {
+        let left = [&(0..0), &HALVES[1]].map(|kept| shrink_to(kept, restarts));
+        assert!(matches!(left, [0, 45..=55]), "{left:?} per cent; restarts: {restarts}");
     }
 }
