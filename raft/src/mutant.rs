@@ -67,6 +67,8 @@ mutants! {
     RetryWithoutDedup = "retry-without-dedup",
     /// A shard that has split knows no batch again that is sent once more.
     RetryAgainAfterSplit = "retry-again-after-split",
+    /// A child does not know which numbered writes its parent has applied.
+    RetryAgainInChild = "retry-again-in-child",
     /// A child begins without the last write of its parent.
     ChildOfOlderState = "child-of-older-state",
     /// A split that is applied again after a restart makes its child anew.

@@ -34,7 +34,7 @@ use super::{encode_replies, fault};
 
 const TOTALS: &[u8] = b"clients";
 const SESSIONS: &[u8] = b"client/";
-const ANSWERS: &[u8] = b"client-answer/";
+pub(super) const ANSWERS: &[u8] = b"client-answer/";
 
 const SLOTS: u64 = u64::BITS as u64;
 /// A longer answer is not kept.

@@ -128,14 +128,17 @@ pub fn last_incarnation(store: &Store, node: u64) -> io::Result<u64> {
 
 /// Ends the sessions of all nodes.
 pub(super) fn forget_all(txn: &mut Txn<'_>) -> io::Result<()> {
+    [SESSIONS, ANSWERS].into_iter().try_for_each(|prefix| delete_rows(txn, prefix))
+}
+
+/// Deletes the system rows whose names begin so.
+pub(super) fn delete_rows(txn: &mut Txn<'_>, prefix: &[u8]) -> io::Result<()> {
     let mut names = Vec::new();
-    for prefix in [SESSIONS, ANSWERS] {
-        let keep = |name: &[u8], _: &[u8]| {
-            names.push(name.to_vec());
-            ControlFlow::Continue(())
-        };
-        txn.view().for_each_system(prefix, keep).map_err(io::Error::other)?;
-    }
+    let keep = |name: &[u8], _: &[u8]| {
+        names.push(name.to_vec());
+        ControlFlow::Continue(())
+    };
+    txn.view().for_each_system(prefix, keep).map_err(io::Error::other)?;
     names.iter().for_each(|name| txn.delete_system(name));
     Ok(())
 }

@@ -20,7 +20,7 @@ use proto::log::v1::Entry;
 use raft::{Committed, Mutant, ShardId, sync_dir};
 use storage::Store;
 
-use super::{Home, Keyspace, broken, fault, sessions, unless_full};
+use super::{Home, Keyspace, broken, client_sessions, fault, sessions, unless_full};
 use crate::commands::SHARDS_LEVEL;
 use crate::identity::Birth;
 
@@ -111,6 +111,9 @@ fn fill(parent: &Store, home: &Home, slots: Range<u16>, record: &Bytes) -> io::R
     txn.narrow(slots);
     // A node counts its batches from 1 in each shard.
     sessions::forget_all(&mut txn)?;
+    if Mutant::RetryAgainInChild.is_on() {
+        sessions::delete_rows(&mut txn, client_sessions::ANSWERS)?;
+    }
     child.commit(txn, record.clone()).map_err(fault)?;
     child.close().map_err(unless_full)?;
     dir.parent().map_or(Ok(()), sync_dir)

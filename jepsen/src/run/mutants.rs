@@ -184,6 +184,12 @@ pub const MUTANTS: &[Mutant] = &[
         &["counter"],
     ),
     mutant(
+        "retry-again-in-child",
+        "a numbered write that a client sends before a split and after it is applied by parent and child",
+        job("retries", &["split"], 3, 30),
+        &["replies", "counter"],
+    ),
+    mutant(
         "child-of-older-state",
         "a child begins without the last write of its parent",
         job("append", &["split"], 3, 30),

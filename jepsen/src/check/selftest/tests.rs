@@ -51,6 +51,7 @@ const NOT_RECORDED: &[&str] = &[
     "token-ignored",
     "retry-without-dedup",
     "retry-again-after-split",
+    "retry-again-in-child",
 ];
 
 #[test]
