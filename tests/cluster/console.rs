@@ -13,6 +13,8 @@ use ureq::http::{Request, Response};
 use crate::missing;
 use crate::processes::{Cluster, Node, free_port, url_at};
 use crate::redis_server::{Flavor, RedisServer};
+use crate::shards::{await_steady, await_votes};
+use crate::shards_faults::fill_with;
 
 /// Somebody who sends the same headers with every request.
 #[derive(Clone)]
@@ -241,4 +243,16 @@ fn people_sign_in_migrate_and_work_with_keys() {
     let Some(source) = RedisServer::start(Flavor::Redis, None) else { return };
     source.say("SET migrated yes");
     browse("data", &mut Cluster::start(1), Some(source.port));
+}
+
+#[test]
+fn people_move_replicas_and_pause_a_balance() {
+    // A move takes some seconds: enough to press a button.
+    let args = ["--shards=8", "--set=shards.voters=1", "--set=shards.move_bytes_per_s=256kb"];
+    let mut cluster = Cluster::start_with(1, &args);
+    await_steady(&cluster, 8);
+    fill_with(&cluster.nodes[0], (0..128).map(|it| it.to_string()));
+    cluster.join(&args);
+    await_votes(&cluster);
+    browse("shards", &mut cluster, None);
 }

@@ -2,6 +2,7 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use resp::Reply;
@@ -19,9 +20,13 @@ const VALUE_BYTES: usize = 64 << 10;
 
 /// Writes three megabytes that cannot be compressed to the shard from slot 0.
 fn fill(node: &Node) {
-    let mut client = node.client().unwrap();
-    for number in 0..VALUES {
-        let (key, mut value) = (format!("{{b}}{number}"), vec![0; VALUE_BYTES]);
+    fill_with(node, (0..VALUES).map(|number| format!("{{b}}{number}")));
+}
+
+/// Gives each key [`VALUE_BYTES`] that cannot be compressed.
+pub fn fill_with(node: &Node, keys: impl Iterator<Item = String>) {
+    let (mut client, mut value) = (node.client().unwrap(), vec![0; VALUE_BYTES]);
+    for key in keys {
         rand::fill(&mut value[..]);
         assert_eq!(client.request(&[b"SET", key.as_bytes(), &value]).unwrap(), Reply::OK);
     }
@@ -99,6 +104,58 @@ fn a_new_cluster_is_degraded_until_its_shards_have_their_voters_and_moves_keep_t
     cluster.await_health();
     assert!([0, 8192].iter().all(|first| of_shard(founder, "voters", *first) == Some(2.0)));
     assert!(!warnings(founder).contains("fewer voters"));
+}
+
+#[test]
+fn a_node_that_joins_after_a_split_is_not_sent_the_keys() {
+    let args = ["--set", "shards.voters=1", "--set", "raft.log_keep_bytes=1mb"];
+    let mut cluster = Cluster::start_with(1, &args);
+    let (founder, links) = (&cluster.nodes[0], tempfile::tempdir().unwrap());
+    fill_with(founder, (0..320).map(|it| it.to_string()));
+    assert_eq!(founder.say("SAVE"), "OK");
+    // As shards keep them that are too large to rewrite all their files.
+    let snapshots = founder.dir().join("life-1/shard-0/snapshots");
+    assert!(
+        Command::new("cp").arg("-al").args([&snapshots, links.path()]).status().unwrap().success()
+    );
+    let is_small = || {
+        Command::new("du").arg("-sm").arg(&snapshots).output().unwrap().stdout.starts_with(b"1\t")
+    };
+    assert!(!is_small());
+    founder.expect(&["split", "--shards", "2"], 0, &[]);
+    cluster.wait_for("a snapshot without keys", |_| is_small());
+    cluster.join(&args);
+    await_votes(&cluster);
+    let received = cluster.nodes[1].metric("talus_replication_input_bytes_total").unwrap();
+    assert!(received < 1e6, "{received} bytes");
+}
+
+#[test]
+fn a_move_needs_one_snapshot_although_more_is_written_meanwhile_than_the_log_keeps() {
+    let args = [
+        "--shards=2",
+        "--set=shards.voters=1",
+        "--set=shards.move_bytes_per_s=1mb",
+        "--set=raft.log_keep_bytes=1mb",
+    ];
+    let mut cluster = Cluster::start_with(1, &args);
+    await_steady(&cluster, 2);
+    let keys =
+        |megabytes: usize| (0..(megabytes << 20) / VALUE_BYTES).map(|it| format!("{{b}}{it}"));
+    fill_with(&cluster.nodes[0], keys(12));
+    cluster.join(&args);
+    await_votes(&cluster);
+    let [sender, receiver] = &cluster.nodes[..] else { unreachable!() };
+    let snapshots = || receiver.metric("talus_snapshots_received_total").unwrap();
+    let before = snapshots();
+    begin_move(&cluster, 0, 1);
+    let received = || receiver.metric("talus_replication_input_bytes_total").unwrap();
+    cluster.wait_for("a part of the data", |_| received() > 200_000.0);
+    fill_with(sender, keys(6));
+    assert_eq!(sender.say("SAVE"), "OK");
+    await_steady(&cluster, 2);
+    assert_eq!(snapshots() - before, 1.0);
+    assert_filled(receiver);
 }
 
 #[test]
