@@ -62,17 +62,30 @@ row_shards-idle() {
   begin=$EPOCHREALTIME
   split_into 256 0
   print_row 'three empty nodes split into 256 shards, s' "$(since "$begin")" – – –
-  sleep 60
+  # Each takes a snapshot a minute after its start.
+  sleep 75
   print_row 'one of them, idle, with 256 shards and with one, % of a core' "$(busy)" "${one[0]}" – '+ 2'
   print_row 'the same, MiB' "$(memory)" "${one[1]}" – '+ 100'
 }
 
-# Milliseconds from kill -9 of one of three nodes until another has written to all shards. The node is started again.
+# N: whether the node of that number leads the shard of slot 0
+leads_keys() {
+  local metrics
+  metrics=$(curl -s "http://127.0.0.1:$((port + 10 * $1 + 1))/metrics")
+  if [[ $metrics == *'talus_shard_leads{shard="0"}'* ]]; then
+    [[ $metrics == *'talus_shard_leads{shard="0"} 1'* ]]
+  else
+    [[ $(redis-cli -p $((port + 10 * $1)) role) == master* ]]
+  fi
+}
+
+# Milliseconds from kill -9 of that node until another has written to all shards. The node is started again.
 without_a_node() {
   local begin leader other
   for leader in 0 1 2; do
-    [[ $(redis-cli -p $((port + 10 * leader)) role) != master* ]] || break
+    ! leads_keys "$leader" || break
   done
+  leads_keys "$leader"
   other=$(((leader + 1) % 3))
   begin=$EPOCHREALTIME
   kill -9 "${pids[talus$leader]}"
@@ -110,7 +123,7 @@ beside_a_writer() {
 # WHAT COMMAND...
 print_beside_a_writer() {
   local took p99 most usual
-  read -r _ usual _ < <(beside_a_writer sleep 5)
+  read -r _ usual _ < <(beside_a_writer sleep 15)
   read -r took p99 most < <(beside_a_writer "${@:2}")
   print_row "$1, s" "$took" – – –
   print_row 'p99 of one writer meanwhile and before, µs' "$p99" "$usual" "$(awk "BEGIN { printf \"%.2f\", $p99 / $usual }")" '<= 2'
@@ -125,13 +138,16 @@ row_split-and-move() {
   # Until the compactions that this has set off are over.
   sleep "$(scaled 60)"
   print_beside_a_writer "split of $keys keys of 4 KB in two, until each half has deleted the other" split_into 2 0
-  talus_node 1 --join "$talus" --set shards.voters=1
+  begin=$EPOCHREALTIME
+  talus_node 1 --join "$talus" --set shards.voters=1 --set shards.move_bytes_per_s=0
   two_voters() { cluster status | grep -q 'of 2 voters, 2 there'; }
   await talus1 two_voters
+  print_row 'a node joins after that, s' "$(since "$begin")" – – –
   id=$(redis-cli -p $((port + 10)) info | tr -d '\r' | sed -n 's/^raft_node_id://p')
-  print_beside_a_writer 'move of one half to another node' cluster_at 0 move 8192 --from 1 --to "$id"
+  print_beside_a_writer 'move of one half to another node, at 32 MB/s' cluster_at 0 move 8192 --from 1 --to "$id"
   begin=$EPOCHREALTIME
-  cp -r --reflink=never "$dir"/talus1/life-1/shard-8193.*/ "$dir/copy"
+  cp -r --reflink=never "$dir"/talus1/life-1/shard-8193.*/store-* "$dir/copy"
   sync -f "$dir/copy"
   print_row "cp and sync of its files ($(du -sm "$dir/copy" | cut -f1) MiB), s" "$(since "$begin")" – – –
+  print_beside_a_writer 'move back, without a limit' cluster_at 0 move 8192 --from "$id" --to 1
 }
