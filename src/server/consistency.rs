@@ -11,6 +11,7 @@ use raft::Mutant;
 use resp::{Reply, ReplyError};
 
 use super::reads::{barrier, unreadable};
+use super::shards::Route;
 use super::{Client, Replica, Server};
 use crate::commands::SESSIONS_LEVEL;
 use crate::commands::verbs::PositionVerb;
@@ -121,9 +122,14 @@ pub async fn carry_out(
 
 /// A token says nothing of the shards with data, so it is met by their barriers.
 async fn catch_up_in_shards(server: &Server) -> Result<(), ReplyError> {
-    let replicas: Vec<_> =
-        server.shards.load().routes().iter().filter_map(|route| route.serving()).collect();
-    futures::future::try_join_all(replicas.iter().map(|replica| barrier(replica))).await.map(drop)
+    let routes = server.shards.load().routes();
+    futures::future::try_join_all(routes.iter().map(|route| catch_up_in(route))).await.map(drop)
+}
+
+/// A replica that leaves this node meanwhile need not: it is read no more.
+async fn catch_up_in(route: &Route) -> Result<(), ReplyError> {
+    let Some(replica) = route.serving() else { return Ok(()) };
+    barrier(&replica).await.or_else(|error| route.serving().map_or(Ok(()), |_| Err(error)))
 }
 
 /// Stands for all that can have been read here: the cluster's id and an index of its log.

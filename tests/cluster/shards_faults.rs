@@ -9,7 +9,7 @@ use resp::Reply;
 
 use crate::load::{Load, assert_found};
 use crate::processes::{Cluster, Node, flat};
-use crate::shards::{QUARTERS, await_steady, await_votes, play, with_a_bystander};
+use crate::shards::{QUARTERS, await_steady, await_votes, play, replicas_in, with_a_bystander};
 use crate::verify::{KEY, with_one_spoiled};
 
 /// A snapshot of a shard that is [filled](fill) takes [`SNAPSHOT_MIN`] at least.
@@ -156,6 +156,21 @@ fn a_move_needs_one_snapshot_although_more_is_written_meanwhile_than_the_log_kee
     await_steady(&cluster, 2);
     assert_eq!(snapshots() - before, 1.0);
     assert_filled(receiver);
+}
+
+#[test]
+fn a_token_is_met_at_a_node_while_a_replica_leaves_it() {
+    let cluster = with_a_spare(&[]);
+    let from = (await_shard_leader(&cluster) + 1) % 3;
+    let node = &cluster.nodes[from];
+    let script = format!("SET b 1 → OK \n CLIENT WAITTOKEN {} → OK", node.say("CLIENT TOKEN"));
+    let mut client = node.client().unwrap();
+    begin_move(&cluster, from, 3);
+    let begun = Instant::now();
+    while replicas_in(node) == 2 {
+        assert!(begun.elapsed() < Duration::from_secs(60), "the replica stays");
+        play(&mut client, &script);
+    }
 }
 
 #[test]
