@@ -16,7 +16,7 @@ use crate::types::{LogId, NodeId};
 const APPLYING_MAX: Duration = Duration::from_secs(30);
 
 impl<S: StateMachine> Consensus<S> {
-    /// Whether a member says that it takes more than a heartbeat to apply what this one has applied now.
+    /// Whether a member takes more than a heartbeat to apply what this one has applied now.
     pub async fn applies_late(&self, id: NodeId) -> bool {
         self.0.applies_late(id).await
     }
@@ -40,17 +40,20 @@ impl<S: StateMachine> Inner<S> {
 
     async fn applies_late(&self, id: NodeId) -> bool {
         let index = *self.applied().borrow();
-        if !self.has_yet_to_apply(id, index).await {
+        if self.has_yet_to_apply(id, index).await == Some(false) {
             return false;
         }
         // A shard that rests would not tell it what is committed.
         self.stir();
         sleep(Duration::from_millis(self.options().heartbeat_ms)).await;
-        self.has_yet_to_apply(id, index).await
+        // Who is there and does not tell may be too busy. Who is gone is refused by other checks.
+        let is_there = || self.heard_within(&self.metrics(), self.options().lease()).contains(&id);
+        self.has_yet_to_apply(id, index).await.unwrap_or_else(is_there)
     }
 
-    async fn has_yet_to_apply(&self, id: NodeId, index: u64) -> bool {
-        self.ask(id).await.and_then(|reply| reply.applied).is_some_and(|applied| applied < index)
+    /// Nothing if it does not answer.
+    async fn has_yet_to_apply(&self, id: NodeId, index: u64) -> Option<bool> {
+        Some(self.ask(id).await?.applied.is_some_and(|applied| applied < index))
     }
 
     /// Whether a member lacks so little of the log that it can soon be counted on. What it lacks

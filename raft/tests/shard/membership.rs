@@ -171,6 +171,7 @@ async fn a_learner_votes_when_it_has_applied_the_log_and_not_when_it_has_receive
     let slow = Disk::new(id).await.start(Options::default()).await;
     slow.list.lock().apply_takes = Duration::from_millis(100);
     at.consensus.add_learner(id, slow.info()).await.expect("added");
+    eventually("the log", || !slow.items().is_empty()).await;
     at.consensus.promote(id, false).await.expect("promoted");
     assert_eq!(slow.items().len(), WRITES);
 }
