@@ -55,6 +55,10 @@ pub fn with_a_bystander() -> Cluster {
     await_steady(&cluster, 4);
     cluster.join(&["--set", "shards.voters=1"]);
     await_votes(&cluster);
+    // It asks only nodes that have answered its probes, and may vote before its first one.
+    cluster.wait_for("it to see the shards", |it| {
+        shards(&it.nodes[1]).iter().filter(|shard| !shard["keys"].is_null()).count() == 4
+    });
     assert_eq!(replicas_in(&cluster.nodes[1]), 0);
     cluster
 }
