@@ -41,7 +41,8 @@ const STEPS_MAX: u64 = 64_000;
 /// The request may turn out to need none of it.
 const TIME_MAX: Duration = Duration::from_secs(1);
 
-static CORES: LazyLock<usize> = LazyLock::new(|| available_parallelism().map_or(1, Into::into));
+pub(crate) static CORES: LazyLock<usize> =
+    LazyLock::new(|| available_parallelism().map_or(1, Into::into));
 
 /// What is going to be looked up.
 #[derive(Debug, Clone)]

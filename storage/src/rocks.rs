@@ -13,7 +13,6 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::available_parallelism;
 
 use arc_swap::ArcSwap;
 use rocksdb::checkpoint::Checkpoint;
@@ -24,6 +23,7 @@ use rocksdb::{
     ReadOptions, ReadTier, SnapshotWithThreadMode, WriteBatch, WriteOptions,
 };
 
+use crate::ahead::CORES;
 use crate::collections;
 use crate::error::{Error, Result, damaged};
 use crate::garbage::{DeadSpaces, DropDeadSpaces};
@@ -426,7 +426,7 @@ fn database(options: &Options, shared: &Shared) -> rocksdb::Options {
     db.set_max_manifest_file_size(4 << 20);
     db.set_max_total_wal_size(options.memtable_bytes as u64);
     if options.is_loading {
-        db.set_max_subcompactions(cores());
+        db.set_max_subcompactions(*CORES as u32);
     }
     db
 }
@@ -435,13 +435,9 @@ fn database(options: &Options, shared: &Shared) -> rocksdb::Options {
 /// each kind, for all shards on any machine.
 fn provide_threads() -> Result<()> {
     let mut env = Env::new()?;
-    env.set_low_priority_background_threads(cores().div_ceil(2) as i32);
-    env.set_high_priority_background_threads(cores().div_ceil(4) as i32);
+    env.set_low_priority_background_threads(CORES.div_ceil(2) as i32);
+    env.set_high_priority_background_threads(CORES.div_ceil(4) as i32);
     Ok(())
-}
-
-fn cores() -> u32 {
-    available_parallelism().map_or(1, |cores| cores.get() as u32)
 }
 
 fn family(
