@@ -29,7 +29,7 @@ use crate::server::{Barred, Replica, Request, Server};
 pub(super) const VERB: &str = "order";
 
 /// See the module.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub(super) enum Order {
     /// To the leader: say what an action would do.
@@ -136,6 +136,30 @@ pub(super) async fn ask_leader<T: DeserializeOwned>(
     let silent = Refusal::from(MembershipError::Silent(id));
     let answer = give(server, id, order).await;
     answer.map_err(|it| if it == silent { service::silent_leader(&leader) } else { it })
+}
+
+/// Has the leader of the shard that begins at a slot carry out an order that may be repeated. Among many shards some leader
+/// changes at any time, so it is followed.
+pub(super) async fn ask_leader_of<T: DeserializeOwned>(
+    server: &Arc<Server>,
+    first: u16,
+    order: Order,
+) -> Result<T, Refusal> {
+    const PATIENCE: Duration = Duration::from_secs(10);
+    const PAUSE: Duration = Duration::from_millis(50);
+    let begun = crate::clock::now();
+    while begun.elapsed() < PATIENCE {
+        if let Some(id) = server.shards.load_full().leader_of(first) {
+            let silent = Refusal::from(MembershipError::Silent(id));
+            match give(server, id, order.clone()).await {
+                Err(refusal) if refusal.code == Code::NoLeader || refusal == silent => {}
+                answer => return answer,
+            }
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+    let text = format!("no leader of shard {first} answers");
+    Err(Refusal::new(Code::NoLeader, text).help("`talus cluster shards` shows its replicas"))
 }
 
 /// Carries out what another node has sent, if it is for this one.

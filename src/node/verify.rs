@@ -63,9 +63,9 @@ async fn with_shards(
 ) -> Result<DigestView, Refusal> {
     let map = server.shards.load().map();
     let rows = map.rows.range(..slots.end).filter(|(_, row)| row.end > slots.start);
-    let asked = Vec::from_iter(rows.map(|(&shard, row)| {
+    let asked = Vec::from_iter(rows.map(|(&shard, _)| {
         let order = Order::Compare { shard, slots: slots.clone(), condemns };
-        orders::give(server, row.leader, order).map(move |answer| (shard, answer))
+        orders::ask_leader_of(server, shard, order).map(move |answer| (shard, answer))
     }));
     let mut answers = stream::iter(asked).buffered(SHARDS_MAX);
     while let Some((first, answer)) = answers.next().await {
@@ -159,9 +159,7 @@ async fn compare(
     slots: &Range<u16>,
     hold: Duration,
 ) -> Result<DigestView, Refusal> {
-    if !replica.consensus.status().is_leader() {
-        return Err(Refusal::new(Code::NoLeader, "the leader has changed").help("ask again"));
-    }
+    let term = term_led(replica).ok_or_else(leader_changed)?;
     let held = replica.packer.hold().await;
     let status = replica.consensus.status();
     let (index, shard) = (status.last_log, replica.consensus.shard().first_slot());
@@ -174,9 +172,22 @@ async fn compare(
         Ok(answers) => answers,
         Err(_) => begun.await,
     };
+    // A new leader's first entry takes replicas beyond the index.
+    if begun.iter().any(Result::is_err) && term_led(replica) != Some(term) {
+        return Err(leader_changed());
+    }
     let fetched = status.members.iter().zip(begun);
     let fetched = fetched.map(|((id, node), first)| fetch(server, node_of(*id), node, part, first));
     Ok(DigestView::of(index, join_all(fetched).await, &backend::voter_sets(&status)))
+}
+
+/// The term in which a replica leads, if it does.
+fn term_led(replica: &Replica) -> Option<u64> {
+    replica.consensus.glance(|status| status.is_leader().then_some(status.term))
+}
+
+fn leader_changed() -> Refusal {
+    Refusal::new(Code::NoLeader, "the leader has changed").help("ask again")
 }
 
 /// Of what a digest is taken.

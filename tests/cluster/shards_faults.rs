@@ -234,6 +234,24 @@ fn a_shard_without_a_leader_is_warned_of_also_by_who_has_led_it() {
 }
 
 #[test]
+fn replicas_are_compared_while_the_leaders_of_shards_change() {
+    let mut cluster = Cluster::start(3);
+    cluster.nodes[0].expect(&["split", "--shards", "8"], 0, &[]);
+    let (asked, killed) = (cluster.await_leader(), (cluster.await_leader() + 1) % 3);
+    let leads = |node: &Node| (0..8).any(|it| of_shard(node, "leads", it * 2048) == Some(1.0));
+    cluster.wait_for("leaders to spread", |it| leads(&it.nodes[killed]));
+    cluster.nodes[killed].kill();
+    let view = cluster.nodes[asked].get("/v1/digest");
+    assert_eq!(view["shards"].as_array().unwrap().len(), 8);
+    cluster.nodes[killed].restart();
+    cluster.await_health();
+    cluster.wait_for("leaders to spread again", |it| {
+        it.assert_equal_digests();
+        leads(&it.nodes[killed])
+    });
+}
+
+#[test]
 fn a_node_that_differs_is_rebuilt_only_while_no_shard_needs_it() {
     let mut cluster = with_one_spoiled(3, 2);
     cluster.nodes[0].expect(&["split", "--shards", "2"], 0, &[]);
