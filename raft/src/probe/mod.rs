@@ -230,6 +230,12 @@ impl<S: StateMachine> Consensus<S> {
         node_of(id) == node_of(self.node()) || self.probes().is_present(id)
     }
 
+    /// The same, or this process is too young to know.
+    pub fn may_be_present(&self, id: NodeId) -> bool {
+        let probes = self.probes();
+        self.is_present(id) || (!probes.has_heard(id) && probes.begun.elapsed() < PATIENCE)
+    }
+
     /// How many shards with data the node of a member leads, as far as it has told.
     pub fn leaderships_of(&self, id: NodeId) -> usize {
         match node_of(id) == node_of(self.node()) {

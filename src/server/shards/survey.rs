@@ -108,7 +108,7 @@ impl Shards {
             .status()
             .members
             .into_keys()
-            .filter(|id| *id != own && consensus.is_present(*id));
+            .filter(|id| *id != own && consensus.may_be_present(*id));
         let answers = join_all(others.map(|node| self.ask_for_survey(node))).await;
         let mut all = self.own_survey();
         for (first, seen) in answers.into_iter().flatten().flatten() {
