@@ -211,7 +211,8 @@ impl<S: StateMachine> Consensus<S> {
         let Setup { dir, mut machine, mut log, peers, options, on_fault, on_stage, .. } = setup;
         let is_system = shard == ShardId::SYSTEM;
         let recency = Arc::new(Recency::new(options.election_min_ms));
-        let sender = Sender { cluster, shard, node, speakers, probes, recency };
+        let sender =
+            Sender { cluster, shard, node, speakers, probes, recency, acks: Arc::default() };
         let io = |source| OpenError::Io { shard, source };
         let (config, options) = (Arc::new(options.config(shard)?), Arc::new(options));
         let snapshots = Arc::new(open_snapshots(dir).await.map_err(io)?);

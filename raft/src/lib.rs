@@ -20,6 +20,7 @@
 #[cfg(test)]
 extern crate self as raft;
 
+mod acks;
 mod adapter;
 mod beside;
 mod consensus;

@@ -27,6 +27,7 @@ use tokio::sync::oneshot;
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
+use crate::acks::Acks;
 use crate::convert::{
     entry_out, entry_size, log_id_in, required_vote, some_log_id_in, some_log_id_out, vote_in,
     vote_out,
@@ -60,6 +61,7 @@ pub(crate) struct Sender {
     pub speakers: Speakers,
     pub probes: Arc<Probes>,
     pub recency: Arc<Recency>,
+    pub acks: Arc<Acks>,
 }
 
 impl Sender {
@@ -251,7 +253,7 @@ impl Client {
         std::pin::Pin::new(&mut input).peek().await;
         let patience = self.options.idle_timeout;
         let mut route = self.route::<S>(patience).await?;
-        let unanswered = Unanswered::new(Arc::clone(&self.growth), patience);
+        let unanswered = Unanswered::new(self, patience);
         let (sent, speakers) = (unanswered.clone(), self.sender.speakers.clone());
         let meter = Meter(Arc::clone(&self.on_stage));
         let recency = Arc::clone(&self.sender.recency);
@@ -260,7 +262,7 @@ impl Client {
         let (open, closed) = oneshot::channel::<()>();
         let requests = input.take_until(closed).map(move |request| {
             let after = request.prev_log_id.map_or(0, |id| id.index);
-            sent.push(after, request.entries.iter().map(entry_size).sum());
+            sent.push(request.vote.leader_id, after, request.entries.iter().map(entry_size).sum());
             // If another process speaks for the member since, the one at this stream has to know.
             route.target_start = speakers.last(route.target);
             meter.sent(append_out(route.clone(), &request, &recency))
@@ -315,6 +317,7 @@ impl<S: StateMachine> RaftNetworkV2<Types<S>> for Client {
         let last: Option<LogId> =
             request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
         let route = self.route::<S>(option.hard_ttl()).await?;
+        let stamp = self.sender.acks.stamp(request.vote.leader_id);
         let message = append_out(route, &request, &self.sender.recency);
         let mut client = self.connected::<S>()?;
         let message = Meter(Arc::clone(&self.on_stage)).sent(message);
@@ -322,6 +325,7 @@ impl<S: StateMachine> RaftNetworkV2<Types<S>> for Client {
         let call = calls.call(self.target, message, |requests| client.append(requests));
         let call = call.map_ok(tonic::Response::new);
         let reply = self.call::<S, _>(RPCTypes::AppendEntries, option.hard_ttl(), call).await?;
+        self.sender.acks.note(self.target, stamp, &reply);
         // Any other answer ends a stream of appends.
         if matches!(reply.outcome, Some(wire::append_reply::Outcome::Matched(_))) {
             self.heartbeats = calls;

@@ -13,11 +13,12 @@ use proto::node::v1::AppendReply;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
-use super::{append_result, failed, unreachable};
+use super::{Client, append_result, failed, unreachable};
+use crate::acks::{Acks, Stamp};
 use crate::machine::StateMachine;
 use crate::observe::Growth;
 use crate::stage::{OnStage, Stage};
-use crate::types::Types;
+use crate::types::{LeaderId, NodeId, Types};
 
 /// The slowest link that entries of any size cross. One that is dead is noticed sooner, by its keepalive.
 const BYTES_PER_MS_MIN: usize = 64;
@@ -33,6 +34,8 @@ const PERIOD: Duration = Duration::from_millis(250);
 pub(super) struct Unanswered {
     appends: Arc<Mutex<VecDeque<Append>>>,
     pushed: Arc<Notify>,
+    target: NodeId,
+    acks: Arc<Acks>,
     growth: Arc<Growth>,
     /// How long a reply may take once its append has arrived.
     patience: Duration,
@@ -41,19 +44,30 @@ pub(super) struct Unanswered {
 #[derive(Clone, Copy)]
 struct Append {
     sent: Instant,
+    stamp: Stamp,
     /// The index before its entries.
     after: u64,
     bytes: usize,
 }
 
 impl Unanswered {
-    pub fn new(growth: Arc<Growth>, patience: Duration) -> Self {
-        Self { appends: Arc::default(), pushed: Arc::default(), growth, patience }
+    pub fn new(client: &Client, patience: Duration) -> Self {
+        let (acks, growth) = (Arc::clone(&client.sender.acks), Arc::clone(&client.growth));
+        let (appends, pushed) = Default::default();
+        Self { appends, pushed, target: client.target, acks, growth, patience }
     }
 
-    pub fn push(&self, after: u64, bytes: usize) {
-        self.appends.lock().push_back(Append { sent: Instant::now(), after, bytes });
+    pub fn push(&self, leader: LeaderId, after: u64, bytes: usize) {
+        let stamp = self.acks.stamp(leader);
+        self.appends.lock().push_back(Append { sent: Instant::now(), stamp, after, bytes });
         self.pushed.notify_waiters();
+    }
+
+    /// The oldest has got its reply.
+    fn pop(&self, reply: &AppendReply) {
+        if let Some(append) = self.appends.lock().pop_front() {
+            self.acks.note(self.target, append.stamp, reply);
+        }
     }
 
     /// Returns why the next reply is waited for no longer.
@@ -73,7 +87,7 @@ impl Unanswered {
     }
 
     fn reason_to_give_up(&self, last_reply: Instant) -> Option<&'static str> {
-        let Append { sent, after, bytes } = *self.appends.lock().front()?;
+        let Append { sent, after, bytes, .. } = *self.appends.lock().front()?;
         // openraft purges no log that is on its way, so a slow member would have it grow without end. After an error
         // it purges, and sends a snapshot; meanwhile appends without entries tell what is committed.
         if bytes > 0 && self.growth.has_given_up(after) {
@@ -101,8 +115,7 @@ pub(super) fn answers<S: StateMachine>(
                 reply = replies.next() => reply?.map_err(|status| failed::<S>(&status)),
                 reason = unanswered.give_up() => Err(unreachable::<S>(&reason)),
             };
-            unanswered.appends.lock().pop_front();
-            let result = reply.and_then(append_result::<S>);
+            let result = reply.inspect(|reply| unanswered.pop(reply)).and_then(append_result::<S>);
             let has_matched = matches!(result, Ok(Ok(_)));
             if is_first && has_matched {
                 on_stage(Stage::LogTakenUp, opened.elapsed());

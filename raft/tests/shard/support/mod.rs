@@ -28,7 +28,7 @@ pub const CLUSTER: ClusterId = ClusterId(*b"cluster-of-tests");
 pub struct Disk {
     pub id: NodeId,
     pub address: SocketAddr,
-    advertised: SocketAddr,
+    pub advertised: SocketAddr,
     pub dir: TempDir,
     pub starts: Starts,
 }
