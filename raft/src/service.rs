@@ -164,8 +164,10 @@ impl<S: StateMachine> consensus_server::Consensus for ConsensusService<S> {
         let consensus = self.shard(&message.route)?;
         let vote = required_vote(&message.vote).map_err(malformed)?;
         let mut request = VoteRequest::new(vote, some_log_id_in(&message.last_log_id));
-        request.leadership_transfer = message.transfer;
-        if !message.transfer {
+        // A transfer that comes late must not end the lease of one who has won its term meanwhile.
+        request.leadership_transfer =
+            message.transfer && consensus.status().term < vote.leader_id.term;
+        if !request.leadership_transfer {
             consensus.keep_promise().await;
         }
         // Who asks has missed its leader, which may only rest.
@@ -393,6 +395,8 @@ fn append_in<S: StateMachine>(
     let entries = message.entries.into_iter().map(entry_in).collect::<Result<Vec<_>, _>>()?;
     check_origin(&vote, prev_log_id, &entries)?;
     let leader_commit = some_log_id_in(&message.committed);
+    // A later leader's commit would pass for one of the entries that it has replaced.
+    check_origin(&vote, leader_commit, &[])?;
     Ok(AppendEntriesRequest { vote, prev_log_id, leader_commit, entries })
 }
 
@@ -461,6 +465,16 @@ mod tests {
         assert_eq!(check(None, &[id(0, 0), id(1, 1)]), Ok(()));
         assert_eq!(check(Some(id(3, 7)), &[id(3, 8), id(5, 9)]), Ok(()));
         assert_eq!(check(Some(id(3, 7)), &[]), Ok(()));
+    }
+
+    #[test]
+    fn the_commit_of_a_later_leader_is_refused() {
+        for (term, is_taken) in [(5, true), (6, false)] {
+            let vote = Some(vote_out(&Vote::new_committed(5, 1)));
+            let committed = Some(log_id_out(&id(term, 7)));
+            let append = wire::AppendRequest { vote, committed, ..Default::default() };
+            assert_eq!(append_in::<crate::tests::support::list::List>(append).is_ok(), is_taken);
+        }
     }
 
     #[test]

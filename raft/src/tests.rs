@@ -2,7 +2,7 @@
 
 #[allow(dead_code, reason = "these tests use a part of it")]
 #[path = "../tests/shard/support/mod.rs"]
-mod support;
+pub(crate) mod support;
 
 use crate::options::Options;
 use crate::types::NodeId;
@@ -37,4 +37,29 @@ async fn a_leadership_that_nobody_takes_over_is_not_lost() {
     eventually("it to lead", leads_anew).await;
     node.consensus.read_index().await.expect("a barrier");
     assert_eq!(node.write("x").await, Ok(Some(1)));
+}
+
+#[tokio::test]
+async fn a_transfer_does_not_end_the_lease_of_who_has_won_its_term() {
+    use proto::node::v1::consensus_server::Consensus as _;
+    use proto::node::v1::{LogId, Vote, VoteRequest};
+
+    let options = Options { election_min_ms: 2000, election_max_ms: 3000, ..Default::default() };
+    let nodes = support::three(options).await;
+    let leader = support::leader(&nodes).await;
+    let (asker, voter) = (&nodes[leader].consensus, &nodes[(leader + 1) % 3].consensus);
+    let service = crate::ConsensusService::default();
+    service.register(voter.clone());
+    let won = asker.status().term;
+    for (term, is_granted) in [(won, false), (won + 1, true)] {
+        let request = VoteRequest {
+            route: asker.sender().route(voter.node()),
+            vote: Some(Vote { term, node: 9, committed: false }),
+            last_log_id: Some(LogId { term: won, node: asker.node(), index: 100 }),
+            pre_vote: false,
+            transfer: true,
+        };
+        let reply = service.vote(tonic::Request::new(request)).await.expect("answers");
+        assert_eq!(reply.get_ref().granted, is_granted, "in term {term}");
+    }
 }
