@@ -17,6 +17,7 @@ use resp::ReplyError;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
 
 use super::{backend, backup, changes, guests, service, stats, verify};
 use crate::admin::backup::Interval;
@@ -147,8 +148,8 @@ pub(super) async fn ask_leader_of<T: DeserializeOwned>(
 ) -> Result<T, Refusal> {
     const PATIENCE: Duration = Duration::from_secs(10);
     const PAUSE: Duration = Duration::from_millis(50);
-    let begun = crate::clock::now();
-    while begun.elapsed() < PATIENCE {
+    let mut first_failure = None;
+    while first_failure.is_none_or(|it: Instant| it.elapsed() < PATIENCE) {
         if let Some(id) = server.shards.load_full().leader_of(first) {
             let silent = Refusal::from(MembershipError::Silent(id));
             match give(server, id, order.clone()).await {
@@ -156,7 +157,8 @@ pub(super) async fn ask_leader_of<T: DeserializeOwned>(
                 answer => return answer,
             }
         }
-        tokio::time::sleep(PAUSE).await;
+        first_failure.get_or_insert_with(Instant::now);
+        sleep(PAUSE).await;
     }
     let text = format!("no leader of shard {first} answers");
     Err(Refusal::new(Code::NoLeader, text).help("`talus cluster shards` shows its replicas"))

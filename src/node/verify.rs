@@ -172,13 +172,14 @@ async fn compare(
         Ok(answers) => answers,
         Err(_) => begun.await,
     };
-    // A new leader's first entry takes replicas beyond the index.
-    if begun.iter().any(Result::is_err) && term_led(replica) != Some(term) {
-        return Err(leader_changed());
-    }
     let fetched = status.members.iter().zip(begun);
     let fetched = fetched.map(|((id, node), first)| fetch(server, node_of(*id), node, part, first));
-    Ok(DigestView::of(index, join_all(fetched).await, &backend::voter_sets(&status)))
+    let digests = join_all(fetched).await;
+    // A new leader's first entry takes replicas beyond the index.
+    if digests.iter().any(|it| it.error.is_some()) && term_led(replica) != Some(term) {
+        return Err(leader_changed());
+    }
+    Ok(DigestView::of(index, digests, &backend::voter_sets(&status)))
 }
 
 /// The term in which a replica leads, if it does.

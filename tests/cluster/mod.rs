@@ -460,11 +460,13 @@ impl Cluster {
 
     /// Fails unless every replica has the same state at one log index.
     pub fn assert_equal_digests(&self) {
-        let leader = self.await_leader();
-        let view = self.nodes[leader].get("/v1/digest");
-        assert_eq!(view["equal"], true, "replicas differ: {view}");
-        let replicas = view["replicas"].as_array().unwrap();
-        assert!(replicas.iter().all(|r| r["digest"].is_string()), "no digest: {view}");
+        self.wait_for("a digest of each replica of each shard", |it| {
+            let view = it.nodes[it.await_leader()].get("/v1/digest");
+            assert_eq!(view["equal"], true, "replicas differ: {view}");
+            let shards = view["shards"].as_array().into_iter().flatten().chain([&view]);
+            let mut replicas = shards.flat_map(|shard| shard["replicas"].as_array().unwrap());
+            replicas.all(|replica| replica["digest"].is_string())
+        });
     }
 }
 
