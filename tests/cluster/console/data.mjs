@@ -100,6 +100,8 @@ async function theShell() {
 }
 
 async function signIn(password) {
+  // The page before may have a field "User", too.
+  await page.locator("main.login").waitFor();
   await field("User").fill("ann");
   await field("Password").fill(password);
   await page.keyboard.press("Enter");
