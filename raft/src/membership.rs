@@ -185,7 +185,9 @@ impl<S: StateMachine> Inner<S> {
         }
         tracing::info!(shard = %self.shard(), "an unfinished change of voters is completed");
         let nothing = ChangeMembers::AddVoterIds(BTreeSet::new());
-        self.change(membership, nothing, false).await
+        // The log does not tell a demotion from a removal. A removal can be asked for again, but not undone.
+        let may_be_demotion = self.shard() == crate::ShardId::SYSTEM;
+        self.change(membership, nothing, may_be_demotion).await
     }
 
     /// Writes to the log where members have moved. openraft warns that two of them might end up at one node; here

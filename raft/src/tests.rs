@@ -63,3 +63,15 @@ async fn a_transfer_does_not_end_the_lease_of_who_has_won_its_term() {
         assert_eq!(reply.get_ref().granted, is_granted, "in term {term}");
     }
 }
+
+#[tokio::test]
+async fn a_demotion_that_is_left_half_done_removes_nobody() {
+    let nodes = support::three(Options::default()).await;
+    let leader = support::leader(&nodes).await;
+    let (consensus, id) = (&nodes[leader].consensus, nodes[(leader + 1) % 3].id());
+    let demotion = openraft::ChangeMembers::RemoveVoters([id].into());
+    // Polled once, it proposes its first step and never its second.
+    let _ = futures::FutureExt::now_or_never(consensus.raft().change_membership(demotion, true));
+    eventually("its end", || !consensus.status().voters.contains(&id)).await;
+    assert!(consensus.status().learners.contains(&id));
+}
