@@ -26,7 +26,8 @@ static JOURNAL: LazyLock<Mutex<Journal>> = LazyLock::new(|| {
 pub fn take_down(event: Arguments<'_>) -> u64 {
     let mut journal = JOURNAL.lock();
     let at = journal.begun.elapsed().as_micros();
-    let line = format!("{at:>9} {event}");
+    // Errors name files.
+    let line = format!("{at:>9} {event}").replace(&*crate::world::DIRECTORY, "run");
     journal.events += 1;
     journal.hash = xxh3_64_with_seed(line.as_bytes(), journal.hash);
     if journal.is_shown {

@@ -2,8 +2,9 @@
 //! must come to rest in one state.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::path::PathBuf;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -373,7 +374,16 @@ pub fn member(id: NodeId) -> Member {
     Member { rpc: Network::address(id), ..Member::default() }
 }
 
+/// The name of the run's directory. A random one would draw from the run's chance, and more if other runs have taken it.
+pub static DIRECTORY: LazyLock<String> =
+    LazyLock::new(|| format!("talus-simulation-{:07}", std::process::id()));
+
 /// In memory where that is possible: what is tried here is not the machine's disk.
 fn directory() -> TempDir {
-    tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).expect("a directory")
+    let within = |base: PathBuf| {
+        // That of an earlier process with this id, whose run has failed.
+        let _ = std::fs::remove_dir_all(base.join(&*DIRECTORY));
+        tempfile::Builder::new().prefix(&*DIRECTORY).rand_bytes(0).tempdir_in(base)
+    };
+    within("/dev/shm".into()).or_else(|_| within(std::env::temp_dir())).expect("a directory")
 }

@@ -41,11 +41,13 @@ fn seeds_with_shards_hold() {
 
 #[test]
 fn a_seed_is_always_the_same_run() {
-    for seed in ["1", "2", "3", "1000001"] {
+    for (seed, at_once) in [("1", 5), ("2", 1), ("3", 1), ("1000001", 1)] {
         let run =
             || said(&Command::new(PROGRAM).env("TALUS_SIMULATION_SEED", seed).output().unwrap());
         let first = run();
         assert!(first.contains("hash"), "{first}");
-        assert_eq!(first, run());
+        std::thread::scope(|scope| {
+            (0..at_once).for_each(|_| _ = scope.spawn(|| assert_eq!(first, run())));
+        });
     }
 }
