@@ -374,7 +374,11 @@ impl<S: StateMachine> RaftNetworkV2<Types<S>> for Client {
         request: VoteRequest<Types<S>>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types<S>>, RPCError<Types<S>>> {
-        self.ask_vote(request, true, option).await
+        let mut reply = self.ask_vote::<S>(request, true, option).await?;
+        // openraft would take the vote that this node has cast, once committed, for a later one,
+        // and give up the round. It adopts no vote as committed anyway.
+        reply.vote.committed = false;
+        Ok(reply)
     }
 
     async fn transfer_leader(

@@ -31,7 +31,7 @@ use crate::convert::{
 use crate::greeting;
 use crate::machine::StateMachine;
 use crate::read::RemoteAnswer;
-use crate::snapshot::Manifest;
+use crate::snapshot::{Manifest, SnapshotDir};
 use crate::stage::Stage;
 use crate::types::{Entry, LogId, ShardId, Types, Vote, generation_of};
 
@@ -375,11 +375,31 @@ async fn receive<S: StateMachine>(
     drop(chunks);
     let taken = taken.await.map_err(std::io::Error::other)?;
     forwarded?;
-    let dir = taken?;
+    let vote = install(consensus, vote, taken?).await?;
+    consensus.on_stage(Stage::SnapshotReceived, begun.elapsed());
+    Ok(vote)
+}
+
+/// Hands a snapshot to consensus, and returns the vote of this node.
+///
+/// One that ends within the entries from this leader would set openraft's progress back, and those
+/// behind it would not be applied. Told first that it is committed, openraft applies the log instead.
+pub(crate) async fn install<S: StateMachine>(
+    consensus: &Consensus<S>,
+    vote: Vote,
+    dir: SnapshotDir,
+) -> std::io::Result<Vote> {
+    let leader_commit = dir.meta().last_log_id;
+    check_commit(&vote, leader_commit).map_err(std::io::Error::other)?;
+    // With no previous entry it cuts nothing off, and commits only what is known to match.
+    let commit =
+        AppendEntriesRequest { vote, prev_log_id: None, leader_commit, entries: Vec::new() };
+    // A vote that is refused here is refused with the snapshot, too.
+    let told = consensus.raft().append_entries(commit).await;
+    told.map_err(|fatal| std::io::Error::other(fatal.to_string()))?;
     let snapshot = openraft::Snapshot { meta: dir.meta().clone(), snapshot: dir };
     let installed = consensus.raft().install_full_snapshot(vote, snapshot).await;
     let installed = installed.map_err(|fatal| std::io::Error::other(fatal.to_string()))?;
-    consensus.on_stage(Stage::SnapshotReceived, begun.elapsed());
     Ok(installed.vote)
 }
 
@@ -395,9 +415,16 @@ fn append_in<S: StateMachine>(
     let entries = message.entries.into_iter().map(entry_in).collect::<Result<Vec<_>, _>>()?;
     check_origin(&vote, prev_log_id, &entries)?;
     let leader_commit = some_log_id_in(&message.committed);
-    // A later leader's commit would pass for one of the entries that it has replaced.
-    check_origin(&vote, leader_commit, &[])?;
+    check_commit(&vote, leader_commit)?;
     Ok(AppendEntriesRequest { vote, prev_log_id, leader_commit, entries })
+}
+
+/// A later leader's commit would pass for one of the entries that it has replaced.
+fn check_commit(vote: &Vote, commit: Option<LogId>) -> Result<(), Malformed> {
+    match commit.is_none_or(|commit| commit.leader_id <= vote.leader_id) {
+        true => Ok(()),
+        false => Err(Malformed("a commit of a later leader than the one who sent it")),
+    }
 }
 
 /// Refuses entries that the leader of this vote cannot have had behind each other. A stream may
@@ -469,11 +496,12 @@ mod tests {
 
     #[test]
     fn the_commit_of_a_later_leader_is_refused() {
-        for (term, is_taken) in [(5, true), (6, false)] {
+        let later = Malformed("a commit of a later leader than the one who sent it");
+        for (term, refusal) in [(5, None), (6, Some(later))] {
             let vote = Some(vote_out(&Vote::new_committed(5, 1)));
             let committed = Some(log_id_out(&id(term, 7)));
             let append = wire::AppendRequest { vote, committed, ..Default::default() };
-            assert_eq!(append_in::<crate::tests::support::list::List>(append).is_ok(), is_taken);
+            assert_eq!(append_in::<crate::tests::support::list::List>(append).err(), refusal);
         }
     }
 

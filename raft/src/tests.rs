@@ -4,9 +4,13 @@
 #[path = "../tests/shard/support/mod.rs"]
 pub(crate) mod support;
 
+use std::time::Duration;
+
 use crate::options::Options;
 use crate::types::NodeId;
 use support::{Disk, TestNode, eventually};
+
+const LONG: Duration = Duration::from_secs(15);
 
 async fn alone() -> TestNode {
     let node = Disk::new(1).await.start(Options::default()).await;
@@ -74,4 +78,58 @@ async fn a_demotion_that_is_left_half_done_removes_nobody() {
     let _ = futures::FutureExt::now_or_never(consensus.raft().change_membership(demotion, true));
     eventually("its end", || !consensus.status().voters.contains(&id)).await;
     assert!(consensus.status().learners.contains(&id));
+}
+
+#[tokio::test]
+async fn the_entries_behind_a_snapshot_that_comes_after_them_are_applied() {
+    use crate::types::{Entry, LogId, Payload, Vote};
+    use openraft::raft::AppendEntriesRequest;
+
+    let leader = alone().await;
+    leader.write("x").await.expect("written");
+    leader.consensus.snapshot(LONG).await.expect("taken");
+    let taken = leader.consensus.raft().get_snapshot().await.expect("it runs").expect("taken");
+    let LogId { leader_id, index } = taken.meta.last_log_id.expect("not empty");
+    let vote = Vote::new_committed(leader_id.term, leader_id.node_id);
+    let blank = |index| Entry { log_id: LogId { leader_id, index }, payload: Payload::Blank };
+    let mut entries: Vec<Entry> = (0..=index + 1).map(blank).collect();
+    entries[0].payload = Payload::Membership(taken.meta.last_membership.membership().clone());
+    let last = entries.last().map(|entry| entry.log_id);
+
+    // It is no member, so it hears nothing but this.
+    let follower = Disk::new(2).await.start(Options::default()).await;
+    let append = |upto: Option<LogId>, entries: Vec<Entry>| {
+        let request =
+            AppendEntriesRequest { vote, prev_log_id: upto, leader_commit: upto, entries };
+        follower.consensus.raft().append_entries(request)
+    };
+    assert!(append(None, entries).await.expect("it runs").is_success());
+    crate::service::install(&follower.consensus, vote, taken.snapshot).await.expect("it runs");
+    assert!(append(last, Vec::new()).await.expect("it runs").is_success());
+    eventually("the last entry", || follower.consensus.applied() > index).await;
+}
+
+#[tokio::test]
+async fn a_refused_pre_vote_tells_of_no_later_vote_than_that_for_the_leader() {
+    use crate::types::{Types, Vote};
+    use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
+    use support::list::List;
+
+    let options = Options { election_min_ms: 2000, election_max_ms: 3000, ..Default::default() };
+    let nodes = support::three(options).await;
+    let leader = support::leader(&nodes).await;
+    let (asker, leader) = (nodes[(leader + 1) % 3].consensus.inner(), &nodes[leader]);
+    let mut network = crate::network::Network {
+        sender: asker.sender().clone(),
+        peers: asker.peers().clone(),
+        options: asker.options().clone().into(),
+        growth: Default::default(),
+        on_stage: crate::unwatched(),
+    };
+    let (id, info, term) = (leader.id(), leader.info(), leader.consensus.status().term);
+    let mut client = RaftNetworkFactory::<Types<List>>::new_client(&mut network, id, &info).await;
+    let request = openraft::raft::VoteRequest::new(Vote::new(term + 1, asker.node()), None);
+    let reply = RaftNetworkV2::<Types<List>>::pre_vote(&mut client, request, RPCOption::new(LONG));
+    let reply = reply.await.expect("answers");
+    assert_eq!((reply.vote_granted, reply.vote), (false, Vote::new(term, id)));
 }

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt;
+use futures::{Stream, StreamExt};
 use openraft::base::BoxStream;
 use openraft::errors::RPCError;
 use openraft::raft::StreamAppendResult;
@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use proto::node::v1::AppendReply;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
+use tonic::Status;
 
 use super::{Client, append_result, failed, unreachable};
 use crate::acks::{Acks, Stamp};
@@ -63,6 +64,10 @@ impl Unanswered {
         self.pushed.notify_waiters();
     }
 
+    fn is_empty(&self) -> bool {
+        self.appends.lock().is_empty()
+    }
+
     /// The oldest has got its reply.
     fn pop(&self, reply: &AppendReply) {
         if let Some(append) = self.appends.lock().pop_front() {
@@ -80,7 +85,7 @@ impl Unanswered {
             }
             // The streams of shards that rest set no timers.
             let pushed = self.pushed.notified();
-            if self.appends.lock().is_empty() {
+            if self.is_empty() {
                 pushed.await;
             }
         }
@@ -101,7 +106,7 @@ impl Unanswered {
 /// Replies as openraft wants them. The stream ends with an error if an append is not answered for
 /// too long; while there is nothing to answer, it waits as long as it takes.
 pub(super) fn answers<S: StateMachine>(
-    replies: tonic::Streaming<AppendReply>,
+    replies: impl Stream<Item = Result<AppendReply, Status>> + Send + Unpin + 'static,
     unanswered: Unanswered,
     on_stage: OnStage,
 ) -> Answers<S> {
@@ -115,6 +120,11 @@ pub(super) fn answers<S: StateMachine>(
                 reply = replies.next() => reply?.map_err(|status| failed::<S>(&status)),
                 reason = unanswered.give_up() => Err(unreachable::<S>(&reason)),
             };
+            // With all replies in, openraft may have made its next plan, which an error would cancel.
+            // A stream that was never answered has to fail, or the next would follow without a pause.
+            if reply.is_err() && !is_first && unanswered.is_empty() {
+                return None;
+            }
             let result = reply.inspect(|reply| unanswered.pop(reply)).and_then(append_result::<S>);
             let has_matched = matches!(result, Ok(Ok(_)));
             if is_first && has_matched {
@@ -123,4 +133,35 @@ pub(super) fn answers<S: StateMachine>(
             Some((result, has_matched.then_some((replies, false))))
         }
     }))
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::node::v1::Matched;
+    use proto::node::v1::append_reply::Outcome;
+
+    use super::*;
+    use crate::tests::support::list::List;
+
+    /// Which answers are no errors, if a stream breaks after so many appends and replies.
+    async fn broken_after(sent: u64, answered: usize) -> Vec<bool> {
+        let (appends, pushed, acks, growth) = Default::default();
+        let unanswered = Unanswered { appends, pushed, target: 2, acks, growth, patience: PERIOD };
+        (0..sent).for_each(|after| unanswered.push(LeaderId { term: 1, node_id: 1 }, after, 0));
+        let matched = AppendReply { outcome: Some(Outcome::Matched(Matched::default())) };
+        let mut replies = vec![Ok(matched); answered];
+        replies.push(Err(Status::unavailable("cut")));
+        let replies = futures::stream::iter(replies);
+        answers::<List>(replies, unanswered, crate::unwatched())
+            .map(|it| it.is_ok())
+            .collect()
+            .await
+    }
+
+    #[tokio::test]
+    async fn a_stream_that_breaks_after_its_last_reply_has_not_failed() {
+        assert_eq!(broken_after(1, 1).await, [true]);
+        assert_eq!(broken_after(2, 1).await, [true, false]);
+        assert_eq!(broken_after(0, 0).await, [false]);
+    }
 }
