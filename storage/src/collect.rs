@@ -35,7 +35,7 @@ pub(crate) struct Deleted([AtomicU64; USERS.len()]);
 /// megabytes.
 const USERS: [(Column, u64); 3] =
     [(Column::Meta, DEAD_KEYS_MIN), (Column::Chunks, 2_000), (Column::Pages, 10_000)];
-const COLUMNS: [Column; 3] = [USERS[0].0, USERS[1].0, USERS[2].0];
+pub(crate) const COLUMNS: [Column; 3] = [USERS[0].0, USERS[1].0, USERS[2].0];
 
 impl Deleted {
     /// Counts rows.

@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 
 use rocksdb::{DBRawIterator, WriteBatch};
 
+use crate::collect::COLUMNS;
 use crate::core::{Core, Counters};
 use crate::error::Result;
 use crate::header::Entry;
@@ -224,9 +225,21 @@ impl Core {
 
     /// Whether files have much of these slots, as after a stop between a deletion and its collection.
     fn has_remains_of(&self, slots: &Range<u16>) -> bool {
+        self.file_bytes_in(Column::Meta, slots) >= REMAINS_BYTES_MIN
+    }
+
+    /// Bytes of the files that users fill, without foreign rows. While there are such, it is an estimate.
+    pub fn own_file_bytes(&self) -> u64 {
+        if !self.has_foreign_rows() && self.foreign_to_collect.load(Relaxed) == 0 {
+            return self.rocks.user_file_bytes();
+        }
+        let own = self.read().root.slots();
+        COLUMNS.into_iter().map(|column| self.file_bytes_in(column, &own)).sum()
+    }
+
+    fn file_bytes_in(&self, column: Column, slots: &Range<u16>) -> u64 {
         let [from, until] = [slots.start, slots.end].map(|slot| RowKey::slot(slot, 0));
-        self.rocks.file_bytes_between(Column::Meta, from.bytes(), until.bytes())
-            >= REMAINS_BYTES_MIN
+        self.rocks.file_bytes_between(column, from.bytes(), until.bytes())
     }
 
     /// Deletes the first keys of some slots. Large values are buried: their rows may lie

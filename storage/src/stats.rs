@@ -41,7 +41,8 @@ pub struct Stats {
     pub memtable_bytes: u64,
     /// Bytes of files on disk.
     pub file_bytes: u64,
-    /// Those of them that hold keys and values, and are not only kept for readers of an older state.
+    /// Those of them that hold keys and values, and are not only kept for readers of an older state. Of files that a
+    /// split has left to two stores, each counts its part.
     pub live_file_bytes: u64,
     /// Rows that had to be asked of RocksDB.
     pub rocks_reads: u64,
@@ -125,7 +126,7 @@ impl Store {
             block_bytes: core.blocks.get_usage() as u64,
             memtable_bytes: core.rocks.property("rocksdb.cur-size-all-mem-tables"),
             file_bytes: self.file_bytes(),
-            live_file_bytes: core.rocks.user_file_bytes(),
+            live_file_bytes: core.own_file_bytes(),
             rocks_reads: count(&core.counters.rocks_reads),
             drained_rows: count(&core.counters.drained_rows),
             expired: count(&core.counters.expired),

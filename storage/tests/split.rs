@@ -88,6 +88,11 @@ fn shrink_to(kept: &Range<u16>, restarts: bool) -> u64 {
         txn.narrow(kept.clone());
         Ok(())
     });
+    let part = store.stats().live_file_bytes as f64 / before as f64;
+    assert!(
+        (part - kept.len() as f64 / f64::from(SLOTS)).abs() < 0.1,
+        "it counts {part} as its own"
+    );
     let counts = store.count_foreign().expect("counts");
     commit(&store, |txn| txn.settle(&counts));
     let own = keys().filter(|key| kept.contains(&slot_of(key)));
