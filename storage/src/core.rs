@@ -112,6 +112,8 @@ pub(crate) struct Core {
     pub options: Options,
     /// For all stores of this node together.
     dirty_budget: usize,
+    /// For the filters of all slots.
+    pub filter_budget: usize,
     pub published: RwLock<Published>,
     /// Held by the one transaction there may be, and by a drain while tables change hands: what a
     /// transaction has found where it looked does not move. Keeps the room for its changes.
@@ -159,9 +161,8 @@ impl Core {
         if let Some(value) = rocks.get(Column::System, crate::layout::ROOT_KEY)? {
             (published.root, published.applied) = Root::decode(&value)?;
         }
-        let filter_bytes =
-            shared.budget().filter * published.root.slots().len() / usize::from(SLOTS);
-        published.filter = Filter::new(filter_bytes, published.root.keys() == 0);
+        let (filter_budget, root) = (shared.budget().filter, &published.root);
+        published.filter = Filter::new(filter_budget, root, root.keys() == 0);
         rocks.drop_dead_spaces(&[])?;
         Ok(Self {
             id: shared.next_store(),
@@ -171,6 +172,7 @@ impl Core {
             usage: shared.usage.clone(),
             blocks: shared.blocks.clone(),
             dirty_budget: shared.budget().dirty,
+            filter_budget,
             options,
             published: RwLock::new(published),
             writer: Mutex::default(),

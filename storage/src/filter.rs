@@ -2,7 +2,7 @@
 //!
 //! A Bloom filter in which all bits of a key are in one word: one look into memory. A store that begins
 //! empty knows all its keys. One that is opened with keys learns them in the background, and so does one
-//! most of whose keys are gone, for none ever leaves the filter.
+//! most of whose keys are gone, for none ever leaves the filter, and one that has split, with a smaller filter.
 //!
 //! Invariants
 //! * Every key that was published since the filter was begun is in it; once it is complete, every key
@@ -14,7 +14,9 @@ use std::time::{Duration, Instant};
 use crate::core::Core;
 use crate::error::Result;
 use crate::layout::space_in;
+use crate::root::Root;
 use crate::row::{Column, hash, prefetch};
+use crate::slot::SLOTS;
 
 /// With so many keys a word, one in 200 that are absent is taken for another.
 const KEYS_A_WORD: usize = 4;
@@ -29,15 +31,23 @@ const READ_BYTES_MAX: u64 = 1 << 30;
 #[derive(Default)]
 pub(crate) struct Filter {
     words: Vec<u64>,
+    /// For how many it was made.
+    slots: usize,
     /// Keys, but for those that were taken for others.
     keys: usize,
     is_complete: bool,
 }
 
 impl Filter {
-    /// One without keys; complete, if there are none.
-    pub fn new(bytes: usize, is_complete: bool) -> Self {
-        Self { words: vec![0; bytes / 8], keys: 0, is_complete }
+    /// One without keys; complete, if there are none. Of a `budget` in bytes it takes the part of its slots.
+    pub fn new(budget: usize, root: &Root, is_complete: bool) -> Self {
+        let slots = root.slots().len();
+        Self {
+            words: vec![0; budget / 8 * slots / usize::from(SLOTS)],
+            slots,
+            keys: 0,
+            is_complete,
+        }
     }
 
     /// Adds a key.
@@ -82,11 +92,7 @@ impl Core {
 
     /// Goes on learning keys for a while, unless it `must_stop`. `next` is the first row that is not learnt yet.
     pub fn learn_keys(&self, next: &mut Vec<u8>, must_stop: impl Fn() -> bool) -> Result<()> {
-        let is_worn = {
-            let published = self.read();
-            published.filter.is_worn(published.root.keys())
-        };
-        if is_worn {
+        if self.needs_new_filter() {
             next.clear();
             self.forget_keys();
             // What was published before is learnt from RocksDB, so it has to be there.
@@ -100,10 +106,16 @@ impl Core {
         Ok(())
     }
 
+    fn needs_new_filter(&self) -> bool {
+        let slots = self.only_slots.lock().len();
+        let published = self.read();
+        slots < published.filter.slots || published.filter.is_worn(published.root.keys())
+    }
+
     fn forget_keys(&self) {
         let _no_transaction = self.writer.lock();
         let mut published = self.published.write();
-        published.filter = Filter::new(published.filter.words.len() * 8, false);
+        published.filter = Filter::new(self.filter_budget, &published.root, false);
     }
 
     fn learn_some_keys(&self, next: &mut Vec<u8>) -> Result<()> {
@@ -147,6 +159,23 @@ mod tests {
         let published = store.core.read();
         let space = published.root.space(0).expect("has keys").id;
         published.filter.lacks(hash(RowKey::meta(space, &key(number)).bytes()))
+    }
+
+    #[test]
+    fn it_shrinks_with_the_slots() {
+        let dir = tempfile::tempdir().expect("creates");
+        let options = Options { background: false, ..Options::default() };
+        let store = Store::open(dir.path(), &options, &Shared::new(1 << 20)).expect("opens");
+        let (before, slot) = (store.core.read().filter.words.len(), crate::slot_of(&key(0)));
+        let mut txn = store.begin();
+        txn.set_string(&key(0), b"value", None).expect("sets");
+        txn.narrow(if slot < SLOTS / 2 { 0..SLOTS / 2 } else { SLOTS / 2..SLOTS });
+        txn.settle(&[]).expect("settles");
+        store.commit(txn, Bytes::from_static(b"1")).expect("commits");
+        store.drain().and_then(|()| store.core.delete_foreign(|| false)).expect("deletes");
+        store.core.learn_keys(&mut Vec::new(), || false).expect("learns");
+        assert_eq!(store.core.read().filter.words.len(), before / 2);
+        assert!(!lacks(&store, 0) && lacks(&store, 1));
     }
 
     #[test]
