@@ -103,8 +103,8 @@ impl Signal {
     /// Waits until a drain is due: the tables are full, or nobody has committed for a while, or
     /// rows have waited long enough; or until it is time to look around. Returns whether anybody has committed; nothing if
     /// the thread is to end.
-    fn wait_for_work(&self, options: &Options, look_after: Duration) -> Option<bool> {
-        let Options { idle_after, drain_after, .. } = *options;
+    fn wait_for_work(&self, options: &Options) -> Option<bool> {
+        let Options { idle_after, drain_after, look_after, .. } = *options;
         let mut state = self.state.lock();
         if !state.is_dirty && !state.is_stopping {
             self.wake.wait_for(&mut state, look_after);
@@ -125,8 +125,7 @@ impl Signal {
 fn run(core: &Arc<Core>) {
     let mut collector = Collector::default();
     let mut next_key = Vec::new();
-    let look_after = || if core.learns_keys() { LEARN_AFTER } else { core.options.look_after };
-    while let Some(was_dirty) = core.signal.wait_for_work(&core.options, look_after()) {
+    while let Some(was_dirty) = core.signal.wait_for_work(&core.pauses()) {
         if let Err(error) = core.drain() {
             tracing::error!(%error, "drain failed");
             return;
@@ -141,13 +140,29 @@ fn run(core: &Arc<Core>) {
         }
         collector.collect_if_due(core);
         let has_work_ahead = || core.learns_keys() || collector.has_work_ahead(core);
-        if !was_dirty && !has_work_ahead() && core.signal.leave() {
-            return;
+        if !was_dirty && !has_work_ahead() {
+            core.free_tables();
+            if core.signal.leave() {
+                return;
+            }
         }
     }
 }
 
 impl Core {
+    /// Its options, with shorter pauses while the thread has more to do than drains.
+    fn pauses(&self) -> Options {
+        let mut options = self.options.clone();
+        if self.learns_keys() {
+            options.look_after = LEARN_AFTER;
+        }
+        // A split or a move is not over until it is known that none are left.
+        if self.has_foreign_rows() {
+            options.drain_after = options.idle_after;
+        }
+        options
+    }
+
     /// There is something for the thread to do; at once, if the tables are full.
     pub fn notify(self: &Arc<Self>, is_full: bool) {
         let mut state = self.signal.state.lock();
@@ -230,6 +245,17 @@ impl Core {
         });
         published.frozen = Some(frozen.clone());
         Some(frozen)
+    }
+
+    /// Emptied tables keep their room, which is of no use to a store that is idle.
+    fn free_tables(&self) {
+        let mut spare = self.drain.lock();
+        *spare = Dirty::default();
+        let _no_transaction = self.writer.lock();
+        let mut published = self.published.write();
+        if published.active.is_empty() {
+            published.active = Dirty::default();
+        }
     }
 
     /// Ends the hiding of what RocksDB and the cache now hold as well.

@@ -420,6 +420,8 @@ fn database(options: &Options, shared: &Shared) -> rocksdb::Options {
     db.set_max_background_jobs(2);
     db.set_bytes_per_sync(1 << 20);
     db.set_max_open_files(OPEN_FILES_MAX as i32);
+    // Each part of that cache takes memory, in each of many stores.
+    db.set_table_cache_num_shard_bits(3);
     db.set_stats_dump_period_sec(0);
     db.set_stats_persist_period_sec(0);
     db.set_manifest_preallocation_size(64 << 10);
