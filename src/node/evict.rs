@@ -11,6 +11,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use resp::Reply;
@@ -19,7 +20,7 @@ use storage::{Header, SLOTS, Store, Usage, View, slot_of_cursor};
 use crate::commands::DATABASES;
 use crate::config::Config;
 use crate::config::value::EvictionPolicy as Policy;
-use crate::server::{Replica, Server};
+use crate::server::{Replica, Server, Shards};
 
 /// So many keys are looked at in a round.
 const SAMPLE_KEYS: u64 = 4000;
@@ -27,6 +28,8 @@ const SAMPLE_KEYS: u64 = 4000;
 const CHOICE: usize = 5;
 /// A request ends when its keys have so many bytes: that fits any log entry.
 const NAME_BYTES_MAX: usize = 512 << 10;
+/// Between two times that all nodes are asked for their counts.
+const SURVEY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Where the scan of each database goes on, by the first slot of its shard.
 pub(super) type Cursors = BTreeMap<(u16, u32), u64>;
@@ -46,15 +49,42 @@ pub(super) async fn run(server: Arc<Server>) {
         if server.config.now().storage.evict_above_keys == 0 {
             continue;
         }
-        for replica in server.shards.load_full().replicas() {
-            // Each shard has its part of the limit, by its slots.
-            let slots = replica.current.load().slots().len() as u128;
-            let part = |keys: u64| (u128::from(keys) * slots).div_ceil(SLOTS.into()) as u64;
-            let keys_max =
-                |it: &Config| Some(it.storage.evict_above_keys).filter(|keys| *keys > 0).map(part);
+        let shards = server.shards.load_full();
+        let (replicas, sizes) = (shards.replicas(), sizes(&shards).await);
+        for replica in replicas {
+            let slots = replica.current.load().slots().len() as u64;
+            let keys_max = |it: &Config| part_of(it.storage.evict_above_keys, slots, &sizes);
             evict_down_to(&server, &replica, &mut cursors, keys_max).await;
         }
     }
+}
+
+/// Keys and slots of each shard with data, those with the fewest keys a slot first. What is not known counts as none: in
+/// doubt too few are evicted.
+async fn sizes(shards: &Shards) -> Vec<(u64, u64)> {
+    if !shards.is_split() {
+        return Vec::new();
+    }
+    tokio::time::sleep(SURVEY_PAUSE).await;
+    let survey = shards.survey().await;
+    let all = survey.iter().zip(survey.keys().skip(1).chain([&SLOTS]));
+    let mut sizes: Vec<_> =
+        all.map(|((first, it), end)| (it.keys().unwrap_or(0), u64::from(end - first))).collect();
+    sizes.sort_by_key(|(keys, slots)| keys * u64::from(SLOTS) / slots);
+    sizes
+}
+
+/// How many keys a shard of so many slots may keep, if there is a limit. That is shared by slots, and what one does not need
+/// goes to the others (max-min fairness). No eviction changes the parts, so leaders need not take turns.
+fn part_of(limit: u64, slots: u64, sizes: &[(u64, u64)]) -> Option<u64> {
+    let (mut keys_left, mut slots_left) = (u128::from(limit), u128::from(SLOTS));
+    for (keys, slots) in sizes.iter().map(|it| (u128::from(it.0), u128::from(it.1))) {
+        if keys * slots_left <= keys_left * slots {
+            (keys_left, slots_left) = (keys_left - keys, slots_left - slots);
+        }
+    }
+    let is_passed = limit > 0 && slots_left > 0;
+    is_passed.then(|| (keys_left * u128::from(slots)).div_ceil(slots_left) as u64)
 }
 
 /// Evicts while there are more keys than the settings allow, which may change meanwhile.
@@ -170,4 +200,20 @@ fn request(chosen: Vec<Candidate>) -> Option<Vec<Bytes>> {
         }
     }
     (words.len() > 1).then_some(words)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_one_shard_does_not_need_of_the_limit_goes_to_the_others() {
+        let quarter = u64::from(SLOTS / 4);
+        let part = |keys: [u64; 4]| part_of(100, quarter, &keys.map(|keys| (keys, quarter)));
+        assert_eq!(part([0, 0, 0, 100]), None);
+        assert_eq!(part([30, 30, 30, 30]), Some(25));
+        assert_eq!(part([0, 20, 50, 90]), Some(40));
+        assert_eq!(part([0, 20, 40, 70]), Some(40), "the same while they evict");
+        assert_eq!([0, 100].map(|limit| part_of(limit, SLOTS.into(), &[])), [None, Some(100)]);
+    }
 }

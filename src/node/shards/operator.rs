@@ -73,7 +73,7 @@ fn shard_view(map: &Map, first: u16, row: &Row, seen: Option<&Seen>) -> ShardVie
         leader: is_led.then_some(row.leader),
         voters: row.voting_nodes().into_iter().collect(),
         learners: row.learners.iter().copied().map(node_of).collect(),
-        keys: replica.filter(|it| it.is_settled).map(|it| it.keys()),
+        keys: seen.and_then(Seen::keys),
         bytes: replica.map(|it| it.bytes),
         requests_per_s: seen.map(|seen| seen.requests_per_s),
         doing,

@@ -51,6 +51,14 @@ struct Counts {
     field_deadlines: u64,
 }
 
+impl Seen {
+    /// Its keys of all databases; unknown if no replica has answered, and until a split is settled.
+    pub fn keys(&self) -> Option<u64> {
+        let settled = self.replica.as_ref().filter(|it| it.is_settled)?;
+        Some(settled.dbs().map(|db| db.keys).sum())
+    }
+}
+
 impl Held {
     fn of(replica: &Replica) -> Self {
         let (status, store) = (replica.consensus.status(), replica.current.load());
@@ -83,11 +91,6 @@ impl Held {
                 (kinds.iter().sum(), Kind::ALL.map(|kind| (kind, kinds[kind as usize])));
             DbStats { db, keys, kinds, deadlines, mean_deadline, field_deadlines }
         })
-    }
-
-    /// Keys of all databases.
-    pub fn keys(&self) -> u64 {
-        self.dbs().map(|db| db.keys).sum()
     }
 }
 

@@ -19,11 +19,12 @@ pub(super) fn fields(facts: &Facts<'_>) -> Vec<Field> {
 
 fn line(facts: &Facts<'_>, first: u16, row: &Row) -> Field {
     let seen = facts.shards.get(&first).cloned().unwrap_or_default();
-    let (keys, bytes) = seen.replica.map_or((0, 0), |it| (it.keys(), it.bytes));
+    let keys = seen.keys().map(|keys| format!(",keys={keys}")).unwrap_or_default();
+    let bytes = seen.replica.map(|it| format!(",bytes={}", it.bytes)).unwrap_or_default();
     let (last, leader, load) = (row.end - 1, row.leader, seen.requests_per_s);
     let voters = row.voting_nodes().iter().map(u64::to_string).collect::<Vec<_>>().join(";");
     let text = format!(
-        "slots={first}-{last},leader={leader},voters={voters},keys={keys},bytes={bytes},ops_per_sec={load}"
+        "slots={first}-{last},leader={leader},voters={voters}{keys}{bytes},ops_per_sec={load}"
     );
     field(format!("shard{first}"), text)
 }
