@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use proto::log::v1::Item;
-use raft::Mutant;
+use raft::{Mutant, ShardId};
 use resp::{Protocol, Reply, ReplyError, ReplyWriter};
 use storage::View;
 use tokio::sync::oneshot;
 use tokio::task::coop;
 
 use super::connection::Connection;
-use super::consistency::catch_up;
+use super::consistency::{catch_up, catch_up_anonymously};
 use super::limits::ELEMENTS_MAX;
 use super::long::Turn;
 use super::long_reads::{self, Outlet};
@@ -91,19 +91,24 @@ impl Connection {
             (Arc::clone(&self.server), Arc::clone(&self.client), exec.consistency);
         let shards = server.shards.load_full();
         let allowed = |reply| server.recheck_item(&client, item, level).map(|_| reply);
-        if !shards.is_split() {
+        let route = shards.route_of(keyspace::placement::one_slot(item).unwrap_or(0));
+        if let Some(replica) = route.serving() {
+            route.count(1);
             let looked = async {
-                catch_up(&shards.system, &client, level).await?;
+                match route.shard {
+                    ShardId::SYSTEM => catch_up(&replica, &client, level).await?,
+                    _ => catch_up_anonymously(&replica, level).await?,
+                }
                 allowed(
-                    reads::look_for_item(&server, &shards.system, item, level, client.touches())
-                        .await?,
+                    reads::look_for_item(&server, &replica, item, level, client.touches()).await?,
                 )
             };
             let reply = match looked.await {
-                Ok(None) => self.read_at_length(&shards.system, exec, item).await?,
+                Ok(None) => self.read_at_length(&replica, exec, item).await?,
                 looked => looked.transpose().map(Reply::from),
             };
-            if !reply.as_ref().is_some_and(|reply| shards.is_sent_on(reply)) {
+            let has_left = |reply: &Reply| reply.is_error() && route.serving().is_none();
+            if !reply.as_ref().is_some_and(|reply| shards.is_sent_on(reply) || has_left(reply)) {
                 return Ok(reply);
             }
         }

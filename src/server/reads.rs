@@ -361,7 +361,10 @@ pub async fn item(
     }
     let (item, steps) = (item.clone(), server.config.now().limits.request_steps_max);
     let read = move |view: &mut View<'_>, _: &mut _| {
-        view.steps().grant(steps);
+        // These go through all keys, but hold few; or see to that themselves, as KEYS does.
+        if !matches!(placement::reach(&item), commands::Reach::All(_)) {
+            view.steps().grant(steps);
+        }
         Ok(match keyspace::read_item(view, &item, rand::random()) {
             Err(commands::Error::TooMuch) => ReplyError::Raw(format!(
                 "ERR the request takes more than {steps} steps of work, and its reply would have to be held; ask for \

@@ -122,6 +122,11 @@ impl Steps {
         self.read_budget.set(Some(budget));
     }
 
+    /// That budget, where there is one and it is not in use.
+    pub fn read_budget(&self) -> Option<u64> {
+        self.read_budget.get()
+    }
+
     /// Does a read that needs a budget although it is in no log. One within another shares that one's.
     ///
     /// # Errors

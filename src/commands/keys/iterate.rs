@@ -7,7 +7,11 @@ use resp::{Reply, ReplyError, ReplyWriter, number};
 use storage::{Header, SLOTS, Steps, View};
 
 use crate::commands::elements::matches;
+use crate::commands::errors::refuse;
 use crate::commands::{Args, Parse, Read, Result, Sample};
+
+/// What a key costs beside its bytes where the reply is held, as that of a shard is.
+const HELD_KEY_STEPS: u64 = 200;
 
 /// KEYS pattern
 pub(super) struct Keys {
@@ -22,12 +26,17 @@ impl Parse for Keys {
 
 impl Read for Keys {
     fn read(&self, view: &View<'_>) -> Result<Reply> {
-        let mut keys = Vec::new();
+        let (mut keys, mut steps) = (Vec::new(), 0);
+        let steps_max = view.steps().read_budget().unwrap_or(u64::MAX);
         self.for_each(view, |key| {
             keys.push(Reply::Bulk(Bytes::copy_from_slice(key)));
-            ControlFlow::Continue(())
+            steps += HELD_KEY_STEPS + key.len() as u64;
+            if steps > steps_max { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
-        Ok(Reply::Array(keys))
+        match steps > steps_max {
+            true => Err(refuse("ERR too many keys match to be held in memory; use SCAN").into()),
+            false => Ok(Reply::Array(keys)),
+        }
     }
 
     fn give(&self, view: &View<'_>, out: &mut ReplyWriter<'_>) -> Result<()> {
