@@ -199,8 +199,13 @@ fn probes() {
         priority: None,
         leads: vec![],
         applied: None,
+        spare_bytes: None,
     };
     check("node.ProbeReply", reply);
+    check(
+        "node.ProbeReply-spare",
+        node::ProbeReply { spare_bytes: Some(300), ..Default::default() },
+    );
     check("node.ProbeReply-applied", node::ProbeReply { applied: Some(300), ..Default::default() });
     check("node.ProbeReply-priority", node::ProbeReply { priority: Some(0), ..Default::default() });
 }

@@ -71,9 +71,9 @@ fn measure(server: &Server) {
     let wanted = min.max(bytes * 3 / 4).saturating_add(margin + bytes.saturating_sub(held));
     // A node that lives on its reserve has not run out yet.
     let needed = if bytes == 0 { min / 2 } else { min.min(bytes) / 2 };
-    let room =
-        if is_stuck { Room::Exhausted } else { room(disk.free_bytes, &stats, wanted, needed) };
-    replica.consensus.set_room(room, disk.free_bytes);
+    let (room, spare) =
+        if is_stuck { (Room::Exhausted, 0) } else { room(disk.free_bytes, &stats, wanted, needed) };
+    replica.consensus.set_room(room, disk.free_bytes, spare);
     if room != Room::Enough || before != Room::Enough {
         let limit =
             |it: &Arc<Replica>| it.current.load().limit_compactions(disk.free_bytes, &stats);
@@ -90,15 +90,13 @@ fn measure(server: &Server) {
     }
 }
 
-/// With so much free, of which `wanted` bytes should stay so, and `needed` must.
-fn room(free: u64, stats: &Stats, wanted: u64, needed: u64) -> Room {
+/// With so much free, of which `wanted` bytes should stay so, and `needed` must; and by how much the data may grow.
+fn room(free: u64, stats: &Stats, wanted: u64, needed: u64) -> (Room, u64) {
     let flushed = free.saturating_sub(stats.dirty_bytes + stats.memtable_bytes);
-    if flushed < needed {
-        Room::Exhausted
-    } else if flushed.saturating_sub(stats.compaction_bytes()) < wanted {
-        Room::Low
-    } else {
-        Room::Enough
+    match flushed.saturating_sub(stats.compaction_bytes()).checked_sub(wanted) {
+        _ if flushed < needed => (Room::Exhausted, 0),
+        None => (Room::Low, 0),
+        Some(spare) => (Room::Enough, spare),
     }
 }
 

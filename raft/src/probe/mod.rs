@@ -73,6 +73,7 @@ struct Sample {
     start: u64,
     clock_ms: u64,
     room: Room,
+    spare_bytes: Option<u64>,
     priority: u32,
     /// A later probe has failed, as it does at once where no process listens. Of one that hangs nothing is known.
     is_gone: bool,
@@ -163,7 +164,11 @@ pub(crate) async fn probe(
     let priority = reply.priority.unwrap_or(priority::DEFAULT);
     let (id, start, clock_ms) = (node_of(id), reply.start, reply.clock_ms);
     probes.led_by.lock().insert(id, reply.leads.clone());
-    probes.note(id, Sample { asked, answered, start, clock_ms, room, priority, is_gone: false });
+    let (spare_bytes, is_gone) = (reply.spare_bytes, false);
+    probes.note(
+        id,
+        Sample { asked, answered, start, clock_ms, room, spare_bytes, priority, is_gone },
+    );
     probes.addresses.learn(node_of(sender.node), id, address, &reply);
     Ok(reply)
 }
@@ -285,6 +290,7 @@ impl<S: StateMachine> Consensus<S> {
             info: Some(probes.addresses.own.clone().into()),
             clock_ms: (probes.clocks.own)(),
             room: self.room() as u32,
+            spare_bytes: self.spare_bytes_of(self.node()),
             members: recent
                 .map(|(id, node)| wire::Member { id, info: Some(node.into()) })
                 .collect(),

@@ -36,6 +36,7 @@ impl Room {
 pub(super) struct Disk {
     /// With the bytes that are free.
     measured: Option<(Room, u64)>,
+    spare_bytes: Option<u64>,
     refused_snapshot: Option<Instant>,
 }
 
@@ -51,9 +52,19 @@ impl Disk {
 
 /// Room on disks.
 impl<S: StateMachine> Consensus<S> {
-    /// Tells how this node's disk is.
-    pub fn set_room(&self, room: Room, free_bytes: u64) {
-        self.probes().disk.lock().measured = Some((room, free_bytes));
+    /// Tells how this node's disk is: how much is free, and how much of that the data may take.
+    pub fn set_room(&self, room: Room, free_bytes: u64, spare_bytes: u64) {
+        let mut disk = self.probes().disk.lock();
+        (disk.measured, disk.spare_bytes) = (Some((room, free_bytes)), Some(spare_bytes));
+    }
+
+    /// By how much the data of a member's node may grow, if it has told lately.
+    pub fn spare_bytes_of(&self, id: NodeId) -> Option<u64> {
+        match id == self.node() {
+            true if self.room() != Room::Enough => Some(0),
+            true => self.probes().disk.lock().spare_bytes,
+            false => self.probes().recent(id)?.spare_bytes,
+        }
     }
 
     /// How it is.

@@ -23,13 +23,22 @@ pub struct Layout {
     /// Those that have not answered for a while: they get nothing new, and their shards are left alone while they lead.
     away: BTreeSet<NodeId>,
     stuck: BTreeSet<u16>,
+    /// The size of each shard, and by how much the data of each node may grow, as far as they are known.
+    bytes: BTreeMap<u16, u64>,
+    spare: BTreeMap<NodeId, u64>,
     /// How many voters a shard is to have.
     voters: usize,
 }
 
 impl Layout {
     /// That of a map, with so many voters for each shard if there are as many nodes.
-    pub fn of(map: &Map, nodes: BTreeSet<NodeId>, away: BTreeSet<NodeId>, voters: usize) -> Self {
+    pub fn of(
+        map: &Map,
+        nodes: BTreeSet<NodeId>,
+        away: BTreeSet<NodeId>,
+        spare: BTreeMap<NodeId, u64>,
+        voters: usize,
+    ) -> Self {
         let weight = |first: u16, end: u16, bytes: Option<u64>| {
             u64::from(end - first) * SLOT_BYTES + bytes.unwrap_or(0)
         };
@@ -43,12 +52,24 @@ impl Layout {
             .filter(|(_, row)| away.contains(&row.leader))
             .map(|(first, _)| *first)
             .collect();
-        Self { shards: shards.collect(), voters: voters.min(nodes.len()), nodes, away, stuck }
+        let bytes = map.rows.iter().filter_map(|(first, row)| Some((*first, row.bytes?))).collect();
+        let voters = voters.min(nodes.len());
+        Self { shards: shards.collect(), voters, nodes, away, stuck, bytes, spare }
+    }
+
+    /// Whether a node has room for a replica, and half as much again: sizes are known roughly, and the log comes along.
+    pub fn has_room(&self, node: NodeId, shard: u16) -> bool {
+        let bytes = self.bytes.get(&shard).unwrap_or(&0);
+        self.spare.get(&node).is_none_or(|spare| *spare > bytes + bytes / 2)
     }
 
     /// Whether a move can still be made.
     pub fn allows(&self, it: &Move) -> bool {
-        let can_take = |node| self.nodes.contains(&node) && !self.away.contains(&node);
+        let can_take = |node| {
+            self.nodes.contains(&node)
+                && !self.away.contains(&node)
+                && self.spare.get(&node) != Some(&0)
+        };
         self.shards.contains_key(&it.shard)
             && !self.stuck.contains(&it.shard)
             && it.to.is_none_or(can_take)
@@ -112,8 +133,9 @@ impl Layout {
     }
 
     /// The node that has least, of those that could take a replica of a shard.
-    fn lightest(&self, voters: &BTreeSet<NodeId>, loads: &BTreeMap<NodeId, u64>) -> Option<NodeId> {
-        let free = self.nodes.difference(voters).filter(|node| !self.away.contains(node));
+    fn lightest(&self, shard: u16, loads: &BTreeMap<NodeId, u64>) -> Option<NodeId> {
+        let can_take = |node: &&NodeId| !self.away.contains(node) && self.has_room(**node, shard);
+        let free = self.nodes.difference(&self.shards[&shard].1).filter(can_take);
         free.copied().min_by_key(|node| loads[node])
     }
 
@@ -125,7 +147,7 @@ impl Layout {
     ) -> Option<Move> {
         let from = voters.difference(&self.nodes).next().copied();
         let staying = voters.intersection(&self.nodes).count();
-        let to = if staying < self.voters { Some(self.lightest(voters, loads)?) } else { None };
+        let to = if staying < self.voters { Some(self.lightest(shard, loads)?) } else { None };
         (self.voters > 0 && (from.is_some() || to.is_some())).then_some(Move { shard, from, to })
     }
 
@@ -137,7 +159,7 @@ impl Layout {
                 .iter()
                 .filter(|node| !self.away.contains(node))
                 .max_by_key(|node| loads.get(node))?;
-            let to = self.lightest(voters, loads)?;
+            let to = self.lightest(*first, loads)?;
             let gap =
                 loads.get(&from)?.checked_sub(loads[&to]).filter(|gap| 2 * gap >= 3 * weight)?;
             let gain = u128::from(*weight) * u128::from(gap - weight);
@@ -187,7 +209,20 @@ mod tests {
     }
 
     fn layout(map: &Map, nodes: &[NodeId], away: &[NodeId]) -> Layout {
-        Layout::of(map, nodes.iter().copied().collect(), away.iter().copied().collect(), 3)
+        let [nodes, away] = [nodes, away].map(|ids| ids.iter().copied().collect());
+        Layout::of(map, nodes, away, BTreeMap::new(), 3)
+    }
+
+    #[test]
+    fn a_replica_goes_where_it_fits_and_goes_on_until_that_disk_is_full() {
+        let with = |spare| Layout {
+            bytes: [(0, 100)].into(),
+            spare: [(4, spare)].into(),
+            ..layout(&map(1, &[1, 2, 3]), &[1, 2, 4, 5], &[])
+        };
+        let [first, second] = [200, 100].map(|spare| with(spare).next_move(false).expect("moves"));
+        assert_eq!((first.to, second.to), (Some(4), Some(5)));
+        assert!(with(1).allows(&first) && !with(0).allows(&first));
     }
 
     #[test]

@@ -53,7 +53,8 @@ pub(super) fn layout(shards: &Shards, config: &Config, leaving: &BTreeSet<NodeId
         **id != status.node && consensus.silence_of(**id).is_none_or(|it| it > AWAY_AFTER)
     };
     let away = status.members.keys().filter(is_away).copied().collect();
-    Layout::of(&shards.map(), nodes.collect(), away, config.shards.voters as usize)
+    let spare = status.members.keys().filter_map(|id| Some((*id, consensus.spare_bytes_of(*id)?)));
+    Layout::of(&shards.map(), nodes.collect(), away, spare.collect(), config.shards.voters as usize)
 }
 
 fn revise(server: &Server, shards: &Shards, mut plan: Plan) -> Plan {
