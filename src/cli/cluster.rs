@@ -175,8 +175,9 @@ impl Cluster {
             None => self.shards(client, shards::moves),
             Some((method, path, body)) if asked.waits() => {
                 client.ask::<Done>(method, &path, body)?;
-                self.print(&shards::await_steady(client)?, shards::table);
-                Ok(ExitCode::SUCCESS)
+                let view = shards::await_steady(client)?;
+                self.print(&view, shards::table);
+                asked.check_done(&view).map(|()| ExitCode::SUCCESS)
             }
             Some(request) => self.act(client, request),
         }

@@ -95,6 +95,20 @@ impl Reshard {
         | Self::Move { patience, .. }) = self;
         !patience.no_wait
     }
+
+    /// A cluster also becomes steady by giving up what can no longer be done.
+    pub fn check_done(&self, view: &ShardsView) -> Result<(), Failure> {
+        let shard_at = |slot: u16| view.shards.iter().find(|shard| shard.first == slot);
+        let is_done = match self {
+            Self::Split { place: Place { at: Some(at), .. }, .. } => shard_at(*at).is_some(),
+            Self::Split { place, .. } => Some(view.shards.len()) >= place.shards,
+            Self::Move { slot, from, to, .. } => shard_at(*slot)
+                .is_some_and(|it| it.voters.contains(to) && !it.voters.contains(from)),
+            Self::Balance { .. } => true,
+        };
+        let failure = Failure::new("the cluster has given this up, or has undone it");
+        is_done.then_some(()).ok_or(failure.help("ask again: it says if something is in the way"))
+    }
 }
 
 pub fn look(client: &Client) -> Result<ShardsView, Failure> {
