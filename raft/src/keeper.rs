@@ -44,6 +44,11 @@ impl<S: StateMachine> Consensus<S> {
         self.inner().growth.kept.store(bytes, Ordering::Relaxed);
     }
 
+    /// Changes [`crate::Options::move_bytes_per_second`], for all shards of this node.
+    pub fn limit_moves(&self, bytes_per_second: u64) {
+        self.options().move_bytes_per_second.store(bytes_per_second, Ordering::Relaxed);
+    }
+
     /// Has it make do with one part in so many of that, and of [`crate::Options::snapshot_log_bytes`].
     pub fn share_log_among(&self, shards: usize) {
         self.inner().growth.sharers.store(shards as u64, Ordering::Relaxed);

@@ -9,6 +9,8 @@
 //! If the leader's port refuses connections, it is no stall, and only the lease is waited for
 //! (`probe/priority.rs`).
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use openraft::{Config, ConfigError, SnapshotPolicy};
@@ -58,8 +60,8 @@ pub struct Options {
     pub snapshot_chunk_bytes: usize,
     /// Limit on the bandwidth of a snapshot's transfer.
     pub snapshot_bytes_per_second: Option<u64>,
-    /// A further limit for those of shards with data.
-    pub move_bytes_per_second: Option<u64>,
+    /// A further limit for those of shards with data; 0 is none. It may change while they are sent.
+    pub move_bytes_per_second: Arc<AtomicU64>,
     /// A transfer or a stream that makes no progress for this long is given up.
     pub idle_timeout: Duration,
     /// How long a receiver may take to look what it has of a snapshot, and to install one that has
@@ -96,7 +98,7 @@ impl Default for Options {
             log_bytes_kept: 256 << 20,
             snapshot_chunk_bytes: 128 << 10,
             snapshot_bytes_per_second: None,
-            move_bytes_per_second: None,
+            move_bytes_per_second: Arc::default(),
             idle_timeout: Duration::from_secs(10),
             install_timeout: Duration::from_secs(300),
             read_timeout: Duration::from_secs(3),
@@ -146,13 +148,18 @@ impl Options {
 
     /// Those of a shard with data, beside a system shard that has these.
     pub(crate) fn with_data(&self) -> Self {
-        let limits = self.snapshot_bytes_per_second.into_iter().chain(self.move_bytes_per_second);
         Self {
-            snapshot_bytes_per_second: limits.min(),
             // A few commands: on the thread that they share, shards would apply one after the other.
             in_place_bytes_max: 1 << 10,
             ..self.clone()
         }
+    }
+
+    /// How many bytes a second of a shard's snapshot may be sent now, if there is a limit.
+    pub(crate) fn snapshot_rate(&self, shard: ShardId) -> Option<u64> {
+        let of_moves = self.move_bytes_per_second.load(Ordering::Relaxed);
+        let of_moves = (shard != ShardId::SYSTEM && of_moves > 0).then_some(of_moves);
+        self.snapshot_bytes_per_second.into_iter().chain(of_moves).min()
     }
 
     /// The lease a follower grants to its leader.

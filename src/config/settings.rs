@@ -443,7 +443,7 @@ settings! {
         balance: bool = "false" .live();
         /// A replica that moves, or has fallen far behind, gets its data no faster than this per second; 0 is no limit.
         /// `raft.snapshot_bytes_per_s` holds, too.
-        move_bytes_per_s: Bytes = "32mb";
+        move_bytes_per_s: Bytes = "32mb" .live();
         /// Whether the commands of a pipeline take effect in their order even if they are of different shards. Then each
         /// waits for the one before, unless both are of one slot. Otherwise shards work on their parts at the same time.
         keep_order: bool = "false" .live();

@@ -22,10 +22,13 @@ use crate::beside::blocking;
 use crate::convert::{required_vote, vote_out};
 use crate::options::Options;
 use crate::stage::{Meter, OnStage, Stage};
-use crate::types::Vote;
+use crate::types::{ShardId, Vote};
 
 /// Chunks between the disk and the network.
 const CHUNKS_MAX: usize = 4;
+
+/// A transfer that was held up makes up for no more than this, so it never runs unlimited for long.
+const MADE_UP_MAX: Duration = Duration::from_millis(50);
 
 /// A slow disk reads so much in a second.
 const READ_BYTES_PER_SECOND: u64 = 16 << 20;
@@ -67,9 +70,7 @@ pub(crate) async fn send(
         dir,
         route,
         transfer: wants.transfer,
-        chunk_bytes: options.snapshot_chunk_bytes,
-        bytes_per_second: options.snapshot_bytes_per_second,
-        idle: options.idle_timeout,
+        options: options.clone(),
         chunks,
         meter: Meter(on_stage.clone()),
     };
@@ -112,9 +113,7 @@ struct Producer {
     dir: SnapshotDir,
     route: Route,
     transfer: u64,
-    chunk_bytes: usize,
-    bytes_per_second: Option<u64>,
-    idle: Duration,
+    options: Options,
     chunks: mpsc::Sender<SnapshotChunk>,
     meter: Meter,
 }
@@ -122,12 +121,11 @@ struct Producer {
 impl Producer {
     async fn run(self, wants: Vec<SnapshotWant>) -> Result<(), SendError> {
         self.ship(SnapshotChunk { transfer: self.transfer, ..SnapshotChunk::default() }).await?;
-        let started = Instant::now();
-        let mut sent = 0;
+        let mut due = Instant::now();
         for want in wants {
             let (path, mut offset) = (self.dir.data().join(&want.name), want.offset);
             loop {
-                let data = read_at(path.clone(), offset, self.chunk_bytes).await?;
+                let data = read_at(path.clone(), offset, self.options.snapshot_chunk_bytes).await?;
                 // An empty file still needs one chunk to come into being.
                 if data.is_empty() && offset > 0 {
                     break;
@@ -141,8 +139,7 @@ impl Producer {
                     break;
                 }
                 offset += count;
-                sent += count;
-                self.pace(started, sent).await;
+                self.pace(&mut due, count).await;
             }
         }
         Ok(())
@@ -150,18 +147,21 @@ impl Producer {
 
     async fn ship(&self, mut chunk: SnapshotChunk) -> Result<(), SendError> {
         chunk.route = Some(self.route.clone());
-        match timeout(self.idle, self.chunks.send(self.meter.sent(chunk))).await {
+        let idle = self.options.idle_timeout;
+        match timeout(idle, self.chunks.send(self.meter.sent(chunk))).await {
             Ok(Ok(())) => Ok(()),
             // The call is over; its answer says why.
             Ok(Err(_)) => std::future::pending().await,
-            Err(_) => Err(SendError::Stalled(self.idle)),
+            Err(_) => Err(SendError::Stalled(idle)),
         }
     }
 
-    async fn pace(&self, started: Instant, sent: u64) {
-        let Some(rate) = self.bytes_per_second else { return };
-        let due = Duration::from_secs_f64(sent as f64 / rate.max(1) as f64);
-        tokio::time::sleep(due.saturating_sub(started.elapsed())).await;
+    /// Waits until the chunk after so many bytes is `due`.
+    async fn pace(&self, due: &mut Instant, bytes: u64) {
+        let Some(rate) = self.options.snapshot_rate(ShardId(self.route.shard)) else { return };
+        *due += due.elapsed().saturating_sub(MADE_UP_MAX);
+        *due += Duration::from_secs_f64(bytes as f64 / rate.max(1) as f64);
+        tokio::time::sleep(due.saturating_duration_since(Instant::now())).await;
     }
 }
 

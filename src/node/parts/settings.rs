@@ -111,7 +111,7 @@ pub(super) fn raft_options(config: &Config) -> raft::Options {
         snapshot_log_bytes: raft.snapshot_log_bytes.0,
         snapshot_interval: raft.snapshot_interval_s.duration(),
         snapshot_bytes_per_second: Some(raft.snapshot_bytes_per_s.0).filter(|rate| *rate > 0),
-        move_bytes_per_second: Some(config.shards.move_bytes_per_s.0).filter(|rate| *rate > 0),
+        move_bytes_per_second: std::sync::Arc::new(config.shards.move_bytes_per_s.0.into()),
         log_bytes_kept: raft.log_keep_bytes.0,
         reads_max: raft.reads_max as usize,
         catch_up_entries: raft.catch_up_entries_max,

@@ -112,6 +112,7 @@ async fn follow(server: &Server) {
     let (replicas, kept) =
         (server.shards.load().replicas(), server.config.now().raft.log_keep_bytes.0);
     replicas.iter().for_each(|replica| replica.consensus.keep_log_bytes(kept));
+    server.replica.load().consensus.limit_moves(server.config.now().shards.move_bytes_per_s.0);
     restrictions::update(server);
     server.slowlog.follow(&server.config);
     server.telemetry.spikes.set_threshold(server.config.now().log.spike_threshold_ms.0);
