@@ -69,6 +69,9 @@ fn surplus(shards: &Shards) -> Vec<(Consensus<Keyspace>, NodeId)> {
     let (system, map) = (&shards.system.consensus, shards.map());
     let (mut counts, mut surplus) = (BTreeMap::new(), Vec::new());
     let mut own = system.leaderships_of(system.node());
+    if system.status().members.keys().all(|id| system.leaderships_of(*id) + 2 > own) {
+        return surplus;
+    }
     let is_busy =
         |first| map.plan.moving.is_some_and(|it| it.shard == first) || !map.plan.splits.is_empty();
     let replicas = shards

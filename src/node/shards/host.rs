@@ -28,6 +28,8 @@ use crate::server::{Allocator, Replica, Shards};
 
 /// How long consensus may take to come to rest.
 const CLOSE_MAX: Duration = Duration::from_secs(10);
+/// Between two looks at the replicas while nothing changes.
+const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// Once it has no keys, the system shard keeps one part in so many of the log that it did.
 const SYSTEM_LOG_PART: usize = 64;
 /// No store has smaller memtables.
@@ -74,12 +76,14 @@ impl Host {
 
     async fn run(self: Arc<Self>) {
         let (mut jobs, mut is_stopping) = (Jobs::default(), self.is_stopping.subscribe());
-        let mut applied = self.shards.system.consensus.watch_applied();
+        let (mut applied, mut pause) = (self.shards.system.consensus.watch_applied(), PERIOD);
         while !*is_stopping.borrow_and_update() && !self.shards.system.is_removed() {
             self.shards.refresh();
             self.look_after_all(&mut jobs);
+            // What news have left undone is looked at again soon, and then ever more rarely.
+            let waited = std::mem::replace(&mut pause, PERIOD);
             tokio::select! {
-                () = tokio::time::sleep(5 * PERIOD) => {}
+                () = tokio::time::sleep(waited) => pause = PAUSE_MAX.min(waited * 3 / 2),
                 () = self.roster.born.notified() => {}
                 // Before the first split that is the log of all writes.
                 Ok(()) = applied.changed(), if self.shards.is_split() => tokio::time::sleep(PERIOD / 20).await,
@@ -143,8 +147,11 @@ impl Host {
     async fn open(&self, shard: ShardId, Listed { member, .. }: Listed) -> Result<(), String> {
         let (system, dir) = (&self.shards.system, self.roster.dir_of(shard, member));
         let (first, home) = (shard.first_slot().unwrap_or(0), self.home(dir.clone()));
-        // Consensus is about to reserve a megabyte that it hardly uses. On fresh pages that takes no memory.
-        let open = move || Keyspace::open(home).inspect(|_| _ = Allocator::purge());
+        // The store, and then consensus, reserve much that they hardly use. On fresh pages that takes no memory.
+        let open = move || {
+            let _ = Allocator::purge();
+            Keyspace::open(home).inspect(|_| _ = Allocator::purge())
+        };
         let opened = spawn_blocking(open).await.map_err(|it| it.to_string())?;
         let keyspace = opened.map_err(|error| format!("the data in {}: {error}", dir.display()))?;
         let (parent, route) =

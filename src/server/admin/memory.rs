@@ -73,6 +73,9 @@ impl Allocator {
     /// # Errors
     /// The allocator's.
     pub fn purge() -> Result<(), tikv_jemalloc_ctl::Error> {
+        // Another purge would take the 0 of this one for what it was.
+        static ALONE: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
+        let _alone = ALONE.lock();
         for arena in 0..arenas::narenas::read()? {
             let name = format!("arena.{arena}.dirty_decay_ms\0");
             // Arenas nobody has used yet do not exist, which is no error.

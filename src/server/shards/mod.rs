@@ -195,15 +195,16 @@ impl Shards {
 
     /// The same for what is done ten times a second: of those that rest, a part in each round, unless there `is_news` for all.
     pub fn due(&self, round: usize, is_news: bool) -> Vec<Arc<Replica>> {
-        const ROUNDS: usize = 10;
         let all_rest = self.system.consensus.is_alone_awake();
-        let due = |(at, route): (usize, &Arc<Route>)| match is_news || at % ROUNDS == round % ROUNDS
+        let routes = self.routes.load();
+        // Each look misses the processor's caches, so of many each gets one only every other second.
+        let rounds = (routes.len() / 8).clamp(10, 20);
+        let due = |(at, route): (usize, &Arc<Route>)| match is_news || at % rounds == round % rounds
         {
             true => route.replica(),
             false if all_rest => None,
             false => route.replica().filter(|it| !it.consensus.is_resting()),
         };
-        let routes = self.routes.load();
         let with_data = routes.iter().enumerate().filter_map(due);
         [Arc::clone(&self.system)].into_iter().chain(with_data).collect()
     }
@@ -255,7 +256,7 @@ impl Shards {
 
     /// Takes the figures of the shards with data; of those that rest, a few each time. To be called once a second.
     pub fn measure(&self, second: usize) {
-        const RESTING_MAX: usize = 16;
+        const RESTING_MAX: usize = 8;
         let (routes, mut sum) = (self.routes(), Stats::default());
         for (at, route) in routes.iter().enumerate() {
             route.end_second();
