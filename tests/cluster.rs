@@ -91,6 +91,8 @@ mod settings;
 mod shards;
 #[path = "cluster/shards_faults.rs"]
 mod shards_faults;
+#[path = "cluster/shards_limits.rs"]
+mod shards_limits;
 #[path = "cluster/sources.rs"]
 mod sources;
 #[path = "cluster/stats.rs"]

@@ -190,13 +190,36 @@ fn digests(node: &Node) -> Vec<Reply> {
     requests.chunks(50).flat_map(|some| client.pipeline(some).unwrap()).collect()
 }
 
+/// What no random request does, for as long as `goes_on`: one client waits for what another adds behind a WATCH.
+fn wait_watch_and_expire(clients: [Client; 2], name: &str, goes_on: impl Fn() -> bool) {
+    let [mut waiter, mut writer] = clients;
+    [&mut waiter, &mut writer].into_iter().for_each(|it| play(it, "SELECT 1 → OK"));
+    for key in (0..).take_while(|_| goes_on()).map(|round| format!("{{{name}{round}}}")) {
+        waiter.send(&["BLPOP", &format!("{key}list"), "0"]).and_then(|()| waiter.flush()).unwrap();
+        let added = format!(
+            "XGROUP CREATE {key} all 0 MKSTREAM → OK \n WATCH {key} → OK \n MULTI → OK
+            XADD {key} 1-1 f v → QUEUED \n RPUSH {key}list x → QUEUED \n EXEC → 1-1 1"
+        );
+        play(&mut writer, &added);
+        assert_eq!(flat(&waiter.receive().unwrap()), format!("{key}list x"));
+        let taken = format!("XREADGROUP GROUP all me STREAMS {key} > → {key} 1-1 f v");
+        play(&mut waiter, &format!("{taken} \n XACK {key} all 1-1 → 1 \n PEXPIRE {key} 20 → 1"));
+        std::thread::sleep(std::time::Duration::from_millis(100));
+        play(&mut writer, &format!("EXISTS {key} {key}list → 0"));
+    }
+}
+
 fn grow_and_shrink(cluster: &mut Cluster) {
     cluster.nodes[0].expect(&["split", "--shards", "16"], 0, &["15360-16383"]);
     (0..3).for_each(|_| cluster.join(&[]));
     await_votes(cluster);
     let (first, new) = (&cluster.nodes[0], [3, 4, 5].map(|at| cluster.id(at)));
     first.expect(&["balance"], 0, &["a replica moves from node 1 to"]);
-    first.expect(&["balance", "--start"], 0, &[]);
+    std::thread::scope(|scope| {
+        let balancing = scope.spawn(|| first.expect(&["balance", "--start"], 0, &[]));
+        let at_new = [3, 4].map(|at| cluster.nodes[at].client().unwrap());
+        wait_watch_and_expire(at_new, "new", || !balancing.is_finished());
+    });
     for (at, node) in cluster.nodes.iter().enumerate() {
         let share = replicas_at(first, cluster.id(at));
         assert!((6..=10).contains(&share), "a node has {share} of 48 replicas");
@@ -216,9 +239,13 @@ fn three_nodes_grow_to_six_with_sixteen_shards_and_shrink_and_no_request_fails()
     let (load, counting) =
         (Load::paced(&addresses, "w", pause), Counting::start(&addresses[2..], "count"));
     let asked = cluster.nodes[1].client().unwrap();
+    let at_old = [0, 2].map(|at| cluster.nodes[at].client().unwrap());
     let rounds = std::thread::scope(|scope| {
-        let changing = scope.spawn(|| grow_and_shrink(&mut cluster));
-        compare(asked, &model.nodes[0], || !changing.is_finished())
+        let changing = std::sync::Arc::new(scope.spawn(|| grow_and_shrink(&mut cluster)));
+        let goes_on = move || !changing.is_finished();
+        let too = goes_on.clone();
+        scope.spawn(|| wait_watch_and_expire(at_old, "old", too));
+        compare(asked, &model.nodes[0], goes_on)
     });
     let (tallies, counted, node) = (load.stop(), counting.stop(), &cluster.nodes[0]);
     assert!(rounds > TAGS, "only {rounds} rounds");
@@ -480,6 +507,23 @@ fn a_client_of_redis_cluster_is_sent_to_the_leader_of_each_shard() {
     cluster.wait_for("leaders to spread", |it| it.nodes.iter().all(is_spread));
     let Reply::Array(ranges) = node.ask(&["CLUSTER", "SLOTS"]) else { panic!("no ranges") };
     assert!(ranges.len() == 3 && flat(&ranges[1]).starts_with("5461 10921 127.0.0.1"));
+}
+
+#[test]
+fn a_client_of_redis_cluster_follows_a_shard_that_moves() {
+    let args = ["--shards=2", "--set=shards.voters=1", "--set=server.routing=redirect"];
+    let mut cluster = Cluster::start_with(1, &args);
+    await_steady(&cluster, 2);
+    cluster.join(&args);
+    await_votes(&cluster);
+    let [old, new] = &cluster.nodes[..] else { unreachable!() };
+    let sends_on =
+        |from: &Node, to: &Node| from.say("GET b") == format!("MOVED 3300 {}", to.address());
+    assert_eq!(old.say("SET b 1"), "OK");
+    cluster.wait_for("the way there", |_| sends_on(new, old));
+    let moved = ["move", "0", "--from", "1", "--to", &cluster.id(1).to_string()];
+    cluster.wait_for("the way back", |_| old.cli(&moved).0 == 0 && sends_on(old, new));
+    assert_eq!(new.say("GET b"), "1");
 }
 
 #[test]

@@ -342,6 +342,31 @@ fn a_node_that_was_paused_through_splits_and_a_move_gives_no_stale_answer() {
     assert_eq!(node.say("MGET a b c d"), "new new new new");
 }
 
+#[test]
+fn a_voter_that_skips_splits_by_snapshots_gets_each_shard() {
+    let mut cluster = Cluster::start(3);
+    cluster.nodes[0].expect(&["split", "--shards", "2"], 0, &[]);
+    assert_eq!(cluster.nodes[0].say("MSET a old b old c old d old"), "OK");
+    cluster.nodes[2].kill();
+    cluster.wait_for("the splits", |it| it.nodes[0].cli(&["split", "--shards", "4"]).0 == 0);
+    assert_eq!(cluster.nodes[0].say("MSET a new b new"), "OK");
+    for (node, first) in cluster.nodes[..2].iter().flat_map(|node| [(node, 0), (node, 8192)]) {
+        let applied = of_shard(node, "applied_index", first);
+        cluster.wait_for("a log without the split", |_| {
+            node.say("BGREWRITEAOF");
+            of_shard(node, "purged_index", first) >= applied
+        });
+    }
+    cluster.nodes[2].restart();
+    let node = &cluster.nodes[2];
+    cluster.wait_for("its replicas", |_| {
+        (0..4).all(|it| of_shard(node, "slots", it * 4096) == Some(4096.0))
+    });
+    cluster.await_health();
+    play(&mut node.client().unwrap(), "MGET a b c d → new new old old \n DBSIZE → 4");
+    cluster.assert_equal_digests();
+}
+
 /// A frame of HTTP/2 (RFC 9113, section 4.1).
 fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     let length = (payload.len() as u32).to_be_bytes();

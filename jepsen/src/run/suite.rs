@@ -79,6 +79,7 @@ pub const SMOKE: &[Job] = &[
     job("stream", &["failover"], 3, 12),
     job("append-lua", &["failover"], 3, 12),
     job("append", &["split"], 4, 12).sharded(),
+    job("register", &["shard-move", "kill"], 4, 25).sharded(),
 ];
 
 /// Some two hours with the controls.
@@ -189,7 +190,7 @@ pub const SHARDS: &[Job] = &[
     job("append", &[], 5, 20).sharded(),
     job("append", &["split", "shard-move", "partition", "kill"], 5, 90).sharded(),
     job("append", &["balance", "handover", "pause"], 5, 60).sharded(),
-    job("append", &["member", "kill"], 5, 60).sharded(),
+    job("append", &["member", "split", "kill"], 5, 60).sharded(),
     job("append-lua", &["split", "failover"], 5, 45).sharded(),
     job("single", &["shard-move", "snapshot"], 5, 60).sharded(),
     job("register", &["split", "shard-move", "partition", "pause"], 5, 90).sharded(),
@@ -209,7 +210,7 @@ pub const SHARDS: &[Job] = &[
     job("ttl", &["split", "shard-move", "clock-ahead"], 5, 60).sharded(),
     job("verify", &["split", "balance", "kill"], 5, 60).sharded(),
     job("random", &["split", "shard-move", "partition", "kill"], 5, 90).sharded(),
-    job("set", &["disk-low"], 5, 45).sharded(),
+    job("set", &["disk-low", "balance"], 5, 60).sharded(),
     live("append", &["shard-move", "partition", "kill"], 5, 60).sharded(),
     live("append", &["split", "balance", "pause"], 5, 60).sharded(),
     live("append", &["crawl"], 5, 30).sharded(),

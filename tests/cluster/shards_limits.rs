@@ -1,0 +1,84 @@
+//! Limits of size, work and rate mean with shards what they did without.
+
+use crate::processes::{Cluster, Node, flat};
+use crate::shards::{await_steady, play, with_a_bystander};
+use crate::shards_faults::fill_with;
+
+/// Sets so many keys whose names begin alike.
+fn set_many(node: &Node, prefix: &str, count: usize) {
+    let requests =
+        Vec::from_iter((0..count).map(|it| vec!["INCR".into(), format!("{prefix}{it}")]));
+    let mut client = node.client().unwrap();
+    for some in requests.chunks(500) {
+        assert!(client.pipeline(some).unwrap().iter().all(|reply| !reply.is_error()));
+    }
+}
+
+#[test]
+fn files_that_a_split_shares_count_once_towards_maxmemory() {
+    let cluster = Cluster::start(1);
+    let node = &cluster.nodes[0];
+    fill_with(node, (0..480).map(|it| it.to_string()));
+    let mut client = node.client().unwrap();
+    play(&mut client, "SAVE → OK \n CONFIG SET maxmemory 40mb → OK");
+    std::thread::scope(|scope| {
+        let splitting = scope.spawn(|| node.expect(&["split", "--shards", "8"], 0, &[]));
+        while !splitting.is_finished() {
+            play(&mut client, "MSET a 1 b 1 → OK");
+        }
+    });
+}
+
+#[test]
+fn keys_are_evicted_above_the_limit_of_all_shards_together() {
+    let cluster = Cluster::start_with(1, &["--shards", "4"]);
+    await_steady(&cluster, 4);
+    let node = &cluster.nodes[0];
+    set_many(node, "{a}", 1500);
+    set_many(node, "{b}", 100);
+    let limit = "CONFIG SET maxmemory-policy allkeys-lru storage.evict_above_keys 1000";
+    assert_eq!(node.say(limit), "OK");
+    cluster.wait_for("eviction", |_| node.number("evicted_keys") >= 600);
+    assert_eq!(node.say("DBSIZE"), "1000");
+}
+
+#[test]
+fn shards_with_more_keys_than_a_write_may_pass_are_read() {
+    let cluster = Cluster::start_with(1, &["--shards=2", "--set=limits.request_steps_max=1000000"]);
+    await_steady(&cluster, 2);
+    let node = &cluster.nodes[0];
+    set_many(node, "{b}", 20_000);
+    let mut client = node.client().unwrap();
+    play(&mut client, "KEYS *}7 → {b}7 \n SLOTSINFO → 3300 20000 \n KEYS * → ERR too many keys");
+
+    let keys = (0..20_000).map(|it| format!("{{b}}{it}"));
+    let exists = Vec::from_iter(["EXISTS".into()].into_iter().chain(keys));
+    let replies = client.pipeline(&[vec!["MULTI".into()], exists, vec!["EXEC".into()]]).unwrap();
+    assert_eq!(flat(&replies[2]), "20000");
+}
+
+#[test]
+fn a_move_is_given_up_for_a_full_disk_and_is_hurried_by_a_higher_rate() {
+    let cluster = with_a_bystander();
+    let [sender, receiver] = &cluster.nodes[..] else { unreachable!() };
+    fill_with(sender, (0..160).map(|it| format!("{{b}}{it}")));
+    let set = |node: &Node, it: &str| assert_eq!(node.say(&format!("CONFIG SET {it}")), "OK");
+    let args = ["move", "0", "--from", "1", "--to", &cluster.id(1).to_string()];
+    let received = || receiver.metric("talus_replication_input_bytes_total").unwrap();
+    let move_and_set = |node: &Node, setting: &str| {
+        cluster.wait_for("room", |_| sender.get("/v1/shards")["moves"][0].is_object());
+        let before = received();
+        std::thread::scope(|scope| {
+            let moving = scope.spawn(|| sender.cli(&args));
+            cluster.wait_for("a part of the data", |_| received() > before + 100_000.0);
+            set(node, setting);
+            cluster.wait_for("its end", |_| moving.is_finished());
+            moving.join().unwrap().0
+        })
+    };
+    set(sender, "shards.move_bytes_per_s 64kb");
+    assert_eq!(move_and_set(receiver, "storage.disk_free_min 1000000gb"), 1);
+    sender.expect(&args, 3, &["has no room"]);
+    set(receiver, "storage.disk_free_min 1mb");
+    assert_eq!(move_and_set(sender, "shards.move_bytes_per_s 0"), 0);
+}
