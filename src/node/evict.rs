@@ -11,15 +11,17 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use raft::ShardId;
 use resp::Reply;
 use storage::{Header, SLOTS, Store, Usage, View, slot_of_cursor};
 
 use crate::commands::DATABASES;
 use crate::config::Config;
 use crate::config::value::EvictionPolicy as Policy;
+use crate::server::shards::survey::Seen;
 use crate::server::{Replica, Server, Shards};
 
 /// So many keys are looked at in a round.
@@ -28,8 +30,8 @@ const SAMPLE_KEYS: u64 = 4000;
 const CHOICE: usize = 5;
 /// A request ends when its keys have so many bytes: that fits any log entry.
 const NAME_BYTES_MAX: usize = 512 << 10;
-/// Between two times that all nodes are asked for their counts.
-const SURVEY_PAUSE: Duration = Duration::from_secs(1);
+/// No key is evicted by older counts of the other shards.
+const SIZES_AGE_MAX: Duration = Duration::from_secs(2);
 
 /// Where the scan of each database goes on, by the first slot of its shard.
 pub(super) type Cursors = BTreeMap<(u16, u32), u64>;
@@ -43,40 +45,65 @@ struct Candidate {
 
 /// Evicts for as long as the node runs.
 pub(super) async fn run(server: Arc<Server>) {
-    let mut cursors = Cursors::new();
+    let (mut cursors, mut sizes) = (Cursors::new(), None::<Sizes>);
     loop {
         tokio::time::sleep(server.config.config().storage.sweep_interval_ms.duration()).await;
         if server.config.now().storage.evict_above_keys == 0 {
             continue;
         }
         let shards = server.shards.load_full();
-        let (replicas, sizes) = (shards.replicas(), sizes(&shards).await);
-        for replica in replicas {
-            let slots = replica.current.load().slots().len() as u64;
-            let keys_max = |it: &Config| part_of(it.storage.evict_above_keys, slots, &sizes);
-            evict_down_to(&server, &replica, &mut cursors, keys_max).await;
+        for replica in shards.replicas().iter().filter(|it| may_have_too_many(&server, it)) {
+            sizes.take_if(|it| it.taken.elapsed() > SIZES_AGE_MAX / 2);
+            let sizes = match &sizes {
+                Some(sizes) => sizes,
+                None => sizes.insert(Sizes::of(&shards).await),
+            };
+            let (shard, limit) =
+                (replica.consensus.shard(), |it: &Config| it.storage.evict_above_keys);
+            evict_down_to(&server, replica, &mut cursors, |it| sizes.keys_max(shard, limit(it)))
+                .await;
         }
     }
 }
 
-/// Keys and slots of each shard with data, those with the fewest keys a slot first. What is not known counts as none: in
-/// doubt too few are evicted.
-async fn sizes(shards: &Shards) -> Vec<(u64, u64)> {
-    if !shards.is_split() {
-        return Vec::new();
+/// No shard may keep less than the part of its slots. To tell that takes no other node.
+fn may_have_too_many(server: &Server, replica: &Replica) -> bool {
+    let (config, slots) = (server.config.now(), replica.current.load().slots().len() as u64);
+    let least = part_of(config.storage.evict_above_keys, slots, Vec::new());
+    let evicts = config.storage.eviction_policy != Policy::Never && replica.leads();
+    evicts && least.is_some_and(|least| replica.key_count() > least)
+}
+
+/// Keys and slots of each shard with data. What no leader has told counts as none: in doubt too few are evicted.
+struct Sizes {
+    taken: Instant,
+    by_first: BTreeMap<u16, (u64, u64)>,
+}
+
+impl Sizes {
+    async fn of(shards: &Shards) -> Self {
+        let survey = if shards.is_split() { shards.survey().await } else { BTreeMap::new() };
+        let size = |((first, seen), end): ((&u16, &Seen), &u16)| {
+            let is_led = seen.replica.as_ref().is_some_and(|it| it.leads);
+            (*first, (seen.keys().filter(|_| is_led).unwrap_or(0), u64::from(end - first)))
+        };
+        let ends = survey.keys().skip(1).chain([&SLOTS]);
+        Self { taken: crate::clock::now(), by_first: survey.iter().zip(ends).map(size).collect() }
     }
-    tokio::time::sleep(SURVEY_PAUSE).await;
-    let survey = shards.survey().await;
-    let all = survey.iter().zip(survey.keys().skip(1).chain([&SLOTS]));
-    let mut sizes: Vec<_> =
-        all.map(|((first, it), end)| (it.keys().unwrap_or(0), u64::from(end - first))).collect();
-    sizes.sort_by_key(|(keys, slots)| keys * u64::from(SLOTS) / slots);
-    sizes
+
+    /// The part of a shard, unless they are too old to tell.
+    fn keys_max(&self, shard: ShardId, limit: u64) -> Option<u64> {
+        let Some(first) = shard.first_slot() else { return (limit > 0).then_some(limit) };
+        let (_, slots) =
+            self.by_first.get(&first).filter(|_| self.taken.elapsed() < SIZES_AGE_MAX)?;
+        part_of(limit, *slots, self.by_first.values().copied().collect())
+    }
 }
 
 /// How many keys a shard of so many slots may keep, if there is a limit. That is shared by slots, and what one does not need
 /// goes to the others (max-min fairness). No eviction changes the parts, so leaders need not take turns.
-fn part_of(limit: u64, slots: u64, sizes: &[(u64, u64)]) -> Option<u64> {
+fn part_of(limit: u64, slots: u64, mut sizes: Vec<(u64, u64)>) -> Option<u64> {
+    sizes.sort_by_key(|(keys, slots)| keys * u64::from(SLOTS) / slots);
     let (mut keys_left, mut slots_left) = (u128::from(limit), u128::from(SLOTS));
     for (keys, slots) in sizes.iter().map(|it| (u128::from(it.0), u128::from(it.1))) {
         if keys * slots_left <= keys_left * slots {
@@ -209,11 +236,14 @@ mod tests {
     #[test]
     fn what_one_shard_does_not_need_of_the_limit_goes_to_the_others() {
         let quarter = u64::from(SLOTS / 4);
-        let part = |keys: [u64; 4]| part_of(100, quarter, &keys.map(|keys| (keys, quarter)));
+        let part = |keys: [u64; 4]| part_of(100, quarter, keys.map(|keys| (keys, quarter)).into());
         assert_eq!(part([0, 0, 0, 100]), None);
         assert_eq!(part([30, 30, 30, 30]), Some(25));
-        assert_eq!(part([0, 20, 50, 90]), Some(40));
-        assert_eq!(part([0, 20, 40, 70]), Some(40), "the same while they evict");
-        assert_eq!([0, 100].map(|limit| part_of(limit, SLOTS.into(), &[])), [None, Some(100)]);
+        assert_eq!(part([90, 30, 50, 0]), Some(35));
+        assert_eq!(part([70, 30, 35, 0]), Some(35), "the same while they evict");
+        assert_eq!(
+            [0, 100].map(|limit| part_of(limit, SLOTS.into(), Vec::new())),
+            [None, Some(100)]
+        );
     }
 }
