@@ -87,7 +87,11 @@ impl Filter {
 impl Core {
     /// Whether keys are yet to be learnt.
     pub fn learns_keys(&self) -> bool {
-        !self.read().filter.is_complete && self.rocks.live_bytes(Column::Meta) <= READ_BYTES_MAX
+        !self.read().filter.is_complete && self.is_worth_learning()
+    }
+
+    fn is_worth_learning(&self) -> bool {
+        self.rocks.live_bytes(Column::Meta) <= READ_BYTES_MAX
     }
 
     /// Goes on learning keys for a while, unless it `must_stop`. `next` is the first row that is not learnt yet.
@@ -109,7 +113,10 @@ impl Core {
     fn needs_new_filter(&self) -> bool {
         let slots = self.only_slots.lock().len();
         let published = self.read();
-        slots < published.filter.slots || published.filter.is_worn(published.root.keys())
+        let (is_worn, has_split) =
+            (published.filter.is_worn(published.root.keys()), slots < published.filter.slots);
+        drop(published);
+        is_worn || (has_split && self.is_worth_learning())
     }
 
     fn forget_keys(&self) {
