@@ -26,6 +26,9 @@ pub struct ShardsView {
     pub moving: Option<Move>,
     /// The moves that would balance the cluster as it is now.
     pub moves: Vec<Move>,
+    /// Whether there are none only because no disk has the room.
+    #[serde(default)]
+    pub lacks_room: bool,
 }
 
 /// One shard. What only its replicas know is missing while none answers.

@@ -14,6 +14,7 @@ use crate::admin::shards::{Move, ShardView, ShardsView};
 
 /// Between two looks at what is waited for.
 const PAUSE: Duration = Duration::from_millis(250);
+const NO_ROOM: &str = "replicas would move, but no disk has the room";
 
 #[derive(Subcommand)]
 pub enum Reshard {
@@ -104,7 +105,7 @@ impl Reshard {
             Self::Split { place, .. } => Some(view.shards.len()) >= place.shards,
             Self::Move { slot, from, to, .. } => shard_at(*slot)
                 .is_some_and(|it| it.voters.contains(to) && !it.voters.contains(from)),
-            Self::Balance { .. } => true,
+            Self::Balance { start, .. } => !(*start && view.lacks_room),
         };
         let failure = Failure::new("the cluster has given this up, or has undone it");
         is_done.then_some(()).ok_or(failure.help("ask again: it says if something is in the way"))
@@ -175,6 +176,7 @@ fn activity(view: &ShardsView) -> String {
             .then(|| format!("nodes that are leaving: {}", list(&view.leaving))),
         view.moving
             .map(|it| format!("{}; moves to balance: {}", describe(view, &it), view.moves.len())),
+        view.lacks_room.then(|| NO_ROOM.into()),
         (leaderless > 0).then(|| format!("shards without a leader: {leaderless}")),
     ];
     lines.into_iter().flatten().map(|line| format!(" {line}\n")).collect()
@@ -182,6 +184,9 @@ fn activity(view: &ShardsView) -> String {
 
 /// What `balance` would do.
 pub fn moves(view: &ShardsView) -> String {
+    if view.lacks_room {
+        return format!("{NO_ROOM}\n");
+    }
     if view.moves.is_empty() {
         return "the nodes have about as much; nothing would move\n".into();
     }

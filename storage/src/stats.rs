@@ -107,7 +107,12 @@ impl Stats {
     /// Room to keep free for compactions. One may write all the data before it frees its input, which a checkpoint
     /// holds for a while longer; of a large store it takes only a part.
     pub fn compaction_bytes(&self) -> u64 {
-        (2 * self.data_bytes()).min(1 << 30)
+        Self::compaction_bytes_of(self.data_bytes())
+    }
+
+    /// The same for so much data.
+    pub fn compaction_bytes_of(data_bytes: u64) -> u64 {
+        (2 * data_bytes).min(1 << 30)
     }
 }
 

@@ -57,10 +57,17 @@ impl Layout {
         Self { shards: shards.collect(), voters, nodes, away, stuck, bytes, spare }
     }
 
-    /// Whether a node has room for a replica, and half as much again: sizes are known roughly, and the log comes along.
+    /// Whether a node has room for a replica, its compactions, and half as much again: sizes are known roughly.
     pub fn has_room(&self, node: NodeId, shard: u16) -> bool {
         let bytes = self.bytes.get(&shard).unwrap_or(&0);
-        self.spare.get(&node).is_none_or(|spare| *spare > bytes + bytes / 2)
+        let needed = bytes + bytes / 2 + storage::Stats::compaction_bytes_of(*bytes);
+        self.spare.get(&node).is_none_or(|spare| *spare > needed)
+    }
+
+    /// Whether nothing moves only because no disk has the room.
+    pub fn lacks_room(&self, balances: bool) -> bool {
+        let roomy = Self { spare: BTreeMap::new(), ..self.clone() };
+        self.next_move(balances).is_none() && roomy.next_move(balances).is_some()
     }
 
     /// Whether a move can still be made.
@@ -220,7 +227,7 @@ mod tests {
             spare: [(4, spare)].into(),
             ..layout(&map(1, &[1, 2, 3]), &[1, 2, 4, 5], &[])
         };
-        let [first, second] = [200, 100].map(|spare| with(spare).next_move(false).expect("moves"));
+        let [first, second] = [400, 300].map(|spare| with(spare).next_move(false).expect("moves"));
         assert_eq!((first.to, second.to), (Some(4), Some(5)));
         assert!(with(1).allows(&first) && !with(0).allows(&first));
     }

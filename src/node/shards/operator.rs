@@ -21,7 +21,7 @@ pub const SHARDS_MAX: usize = 1024;
 const LEAVE_MAX: Duration = Duration::from_secs(45);
 
 /// No election takes so long.
-const UNLED_MAX: Duration = Duration::from_secs(10);
+pub(super) const UNLED_MAX: Duration = Duration::from_secs(10);
 
 /// How the shards are.
 pub async fn view(server: &Server) -> ShardsView {
@@ -54,6 +54,7 @@ pub async fn view(server: &Server) -> ShardsView {
         is_balancing: is_balancing || config.shards.balance,
         leaving: leaving.into_iter().collect(),
         moving,
+        lacks_room: moving.is_none() && layout.lacks_room(true),
         moves: layout.moves(),
     }
 }
@@ -237,9 +238,15 @@ pub async fn vacate(server: &Server, node: NodeId) -> Result<(), Refusal> {
             return Ok(());
         }
         if now() > deadline {
+            let layout = planner::layout(&shards, &server.config.config(), &map.plan.leaving);
+            let how = if map.plan.moving.is_none() && layout.lacks_room(false) {
+                "fit on no other disk"
+            } else {
+                "go on leaving it"
+            };
             let refusal = Refusal::new(
                 Code::Timeout,
-                format!("node {node} still has {left} replicas, which go on leaving it"),
+                format!("node {node} still has {left} replicas, which {how}"),
             );
             return Err(refusal
                 .help(format!("ask again later; or `talus cluster undrain {node}` lets it stay")));

@@ -92,6 +92,7 @@ const balance = () =>
     text: "Replicas are moved, one at a time, until the nodes have about as much. That can be paused.",
     preview: async () => {
       const state = await ask("GET", "shards");
+      if (state.lacks_room) throw { message: "nothing can move", help: "no disk has the room" };
       if (!state.moves.length) throw { message: "nothing would move", help: "the nodes have about as much" };
       return () => plan(state);
     },
