@@ -63,8 +63,8 @@ async fn hand_over(consensus: Consensus<Keyspace>, to: NodeId) {
     }
 }
 
-/// Shards that this node leads, each with a voter whose node leads at least two less. Others count as well, so it gives away
-/// only half of the difference.
+/// Shards that this node leads, each with a voter whose node leads at least two less and has no later priority. Others count as
+/// well, so it gives away only half of the difference.
 fn surplus(shards: &Shards) -> Vec<(Consensus<Keyspace>, NodeId)> {
     let (system, map) = (&shards.system.consensus, shards.map());
     let (mut counts, mut surplus) = (BTreeMap::new(), Vec::new());
@@ -83,7 +83,7 @@ fn surplus(shards: &Shards) -> Vec<(Consensus<Keyspace>, NodeId)> {
     for consensus in replicas.iter().filter(|it| it.leads()).map(|it| &it.consensus) {
         let is_willing = |id: &NodeId| {
             consensus.is_present(*id)
-                && consensus.priority_of(*id) != 0
+                && (1..=system.priority_of(system.node())).contains(&system.priority_of(*id))
                 && !map.plan.leaving.contains(&node_of(*id))
         };
         let count =

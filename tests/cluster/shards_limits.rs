@@ -79,6 +79,22 @@ fn a_move_is_given_up_for_a_full_disk_and_is_hurried_by_a_higher_rate() {
     set(sender, "shards.move_bytes_per_s 64kb");
     assert_eq!(move_and_set(receiver, "storage.disk_free_min 1000000gb"), 1);
     sender.expect(&args, 3, &["has no room"]);
+    sender.expect(&["balance", "--start"], 1, &["no disk has the room"]);
     set(receiver, "storage.disk_free_min 1mb");
     assert_eq!(move_and_set(sender, "shards.move_bytes_per_s 0"), 0);
+}
+
+#[test]
+fn leaders_spread_only_over_the_nodes_that_come_first_by_priority() {
+    let cluster = Cluster::start(3);
+    let last = &cluster.nodes[(cluster.await_leader() + 1) % 3];
+    assert_eq!(last.say("CONFIG SET node.priority 200"), "OK");
+    last.expect(&["split", "--shards", "6"], 0, &[]);
+    // Without that, each would stay at two.
+    cluster.wait_for("leaders to spread", |it| {
+        let led = Vec::from_iter(it.nodes.iter().map(|node| node.number("shards_led")));
+        led.iter().max() == Some(&3)
+            && led.iter().sum::<u64>() == 6
+            && last.number("shards_led") < 2
+    });
 }
