@@ -110,10 +110,13 @@ pub fn background_save(server: &Arc<Server>) -> Reply {
 
 /// Saves whenever one of the points of the setting `save` is reached, for as long as the node runs.
 pub async fn save_at_points(server: Arc<Server>) {
+    // One that fails is not repeated every second.
+    let mut tried = 0;
     loop {
         tokio::time::sleep(Duration::from_secs(1)).await;
-        let seconds = unix_seconds().saturating_sub(server.saves.last_unix_s());
+        let seconds = unix_seconds().saturating_sub(server.saves.last_unix_s().max(tried));
         if server.config.now().raft.snapshot_points.is_reached(seconds, unsaved_changes(&server)) {
+            tried = unix_seconds();
             background_save(&server);
         }
     }
