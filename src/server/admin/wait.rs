@@ -23,11 +23,19 @@ pub async fn wait(server: &Server, client: &Client, replicas: u64, timeout_ms: u
     members_reached(server, client, replicas, timeout_ms).await.map(Reply::count).into()
 }
 
-/// WAITAOF: the same, and whether this node's disk has them. It has: the log is on disk before
-/// this node counts for the quorum.
+/// WAITAOF: the same, and whether this node's disk has them.
 pub async fn wait_aof(server: &Server, client: &Client, replicas: u64, timeout_ms: u64) -> Reply {
     let reached = members_reached(server, client, replicas, timeout_ms).await;
-    reached.map(|count| Reply::Array(vec![Reply::Integer(1), Reply::count(count)])).into()
+    let local = Reply::Integer(has_all_shards(server).await.into());
+    reached.map(|count| Reply::Array(vec![local, Reply::count(count)])).into()
+}
+
+/// Whether this node has applied what each shard with data has answered. Its log is on disk before that.
+async fn has_all_shards(server: &Server) -> bool {
+    let routes = server.shards.load().routes();
+    let replicas: Option<Vec<_>> = routes.iter().map(|route| route.serving()).collect();
+    let Some(replicas) = replicas else { return false };
+    futures::future::try_join_all(replicas.iter().map(|it| reads::barrier(it))).await.is_ok()
 }
 
 async fn members_reached(
