@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use proto::node::v1::StatusRequest;
 use proto::node::v1::cluster_client::ClusterClient;
-use raft::{Lost, Node, NodeId, Status};
+use raft::{Node, NodeId, Status};
 use resp::ReplyError;
 use serde::{Deserialize, Serialize};
 use storage::SLOTS;
@@ -103,7 +103,7 @@ pub(super) async fn report(server: &Arc<Server>, replica: &Arc<Replica>, digest_
         unheard: super::events::unheard(&replica.consensus, &status).collect(),
         load: Some(load(server)),
         drained: replica.is_drained(),
-        is_syncing: matches!(replica.consensus.contact(), Err(Lost::Syncing)),
+        is_syncing: server.shards.load().is_syncing(),
         doubles: replica.consensus.doubles(),
         ..Report::default()
     };
@@ -187,7 +187,7 @@ impl AdminBackend for Backend {
     }
 
     fn ready(&self) -> Result<(), String> {
-        self.server.replica.load().readiness()
+        self.server.shards.load().readiness()
     }
 
     fn cluster(&self) -> Answer<'_, ClusterView> {

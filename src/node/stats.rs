@@ -107,8 +107,8 @@ fn big(big: &Big) -> BigKey {
 }
 
 fn storage(server: &Server) -> StorageStats {
-    let store = server.replica.load().current.load_full();
-    let (stats, engine) = (server.shards.load().stats(), store.engine_stats());
+    let shards = server.shards.load();
+    let (stats, engine) = (shards.stats(), shards.engine_stats());
     StorageStats {
         file_bytes: stats.file_bytes,
         unflushed_bytes: stats.dirty_bytes + stats.memtable_bytes,

@@ -338,7 +338,8 @@ async fn watch_leader(router: Weak<Inner>, mut status: watch::Receiver<Status>) 
     loop {
         let leader = status.borrow_and_update().leader;
         let Some(inner) = router.upgrade() else { return };
-        if leader.is_some() && leader != last {
+        // Those of other shards also change in order to spread, and by the hundred for one restart.
+        if leader.is_some() && leader != last && inner.context.shard == ShardId::SYSTEM {
             inner.telemetry.counters.leader_changes.add(u64::from(last.is_some()));
             last = leader;
         }

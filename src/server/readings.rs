@@ -89,7 +89,7 @@ const ROWS: &[Row] = rows! { node:
     /// The highest one that this version knows
     Gauge feature_level_known = u64::from(feature_level());
     /// 1 while clients should be sent here, as /health/ready says
-    Gauge ready = node.replica.readiness().is_ok();
+    Gauge ready = node.server.shards.load().readiness().is_ok();
     /// 1 while this node is drained
     Gauge drained = node.replica.is_drained();
     /// 1 if its data differs from the majority's
@@ -123,7 +123,7 @@ const ROWS: &[Row] = rows! { node:
     /// Clients that have subscribed to channels
     Gauge subscribers = node.server.pubsub.clients();
     /// Bytes of writes of this node's clients that wait or are unanswered
-    Gauge pending_write_bytes = node.replica.router.waiting_bytes();
+    Gauge pending_write_bytes = node.server.shards.load().waiting_bytes();
     /// Requests that were slow enough for SLOWLOG
     Counter slow_requests = node.server.slowlog.count();
     /// Spans of traces that have not reached the collector
@@ -290,13 +290,13 @@ impl Server {
     /// All metrics, as `/metrics` answers.
     pub fn metrics(&self) -> String {
         let (config, replica) = (self.config.config(), self.replica.load_full());
-        let (store, backups) = (replica.current.load_full(), self.backups.known.lock().clone());
+        let backups = self.backups.known.lock().clone();
         let node = Node {
             server: self,
             status: replica.consensus.status(),
             log: replica.wal.stats(),
             store: self.shards.load().stats(),
-            engine: store.engine_stats(),
+            engine: self.shards.load().engine_stats(),
             disk: Disk::of(config.node.data_dir.as_ref()),
             backups,
             shards: self.shards.load().routes().iter().filter_map(Shard::of).collect(),

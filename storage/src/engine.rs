@@ -47,6 +47,30 @@ pub struct EngineStats {
     pub snapshots: u64,
 }
 
+impl EngineStats {
+    /// Adds those of another store of this node, with which it shares the cache of blocks. The higher amplification counts.
+    pub fn add(&mut self, other: &Self) {
+        for (sum, level) in self.levels.iter_mut().zip(other.levels) {
+            (sum.files, sum.bytes) = (sum.files + level.files, sum.bytes + level.bytes);
+        }
+        for (cause, count) in &other.stalls {
+            *self.stalls.entry(cause.clone()).or_default() += count;
+        }
+        if other.write_amplification > self.write_amplification {
+            self.write_amplification = other.write_amplification;
+        }
+        self.pending_compaction_bytes += other.pending_compaction_bytes;
+        self.running_compactions += other.running_compactions;
+        self.running_flushes += other.running_flushes;
+        self.full_memtables += other.full_memtables;
+        self.background_errors += other.background_errors;
+        self.rows += other.rows;
+        self.live_bytes += other.live_bytes;
+        self.reader_bytes += other.reader_bytes;
+        self.snapshots += other.snapshots;
+    }
+}
+
 impl Store {
     /// Figures about its RocksDB.
     pub fn engine_stats(&self) -> EngineStats {

@@ -86,6 +86,11 @@ fn a_node_has_metrics_of_its_replicas_and_of_what_its_clients_ask() {
     }
     assert!(of_shard(holder, "applied_index", 4096).unwrap() > before);
     assert_eq!(of_shard(bystander, "requests_total", 4096), Some(2.0));
+    assert_eq!([holder, bystander].map(|it| it.say("WAITAOF 0 0 0")), ["1 0", "0 0"]);
+
+    fill(holder);
+    assert_eq!(holder.say("SAVE"), "OK");
+    cluster.wait_for("its files", |_| holder.metric("talus_store_live_bytes").unwrap() > 2e6);
 }
 
 #[test]
@@ -351,11 +356,7 @@ fn a_voter_that_skips_splits_by_snapshots_gets_each_shard() {
     cluster.wait_for("the splits", |it| it.nodes[0].cli(&["split", "--shards", "4"]).0 == 0);
     assert_eq!(cluster.nodes[0].say("MSET a new b new"), "OK");
     for (node, first) in cluster.nodes[..2].iter().flat_map(|node| [(node, 0), (node, 8192)]) {
-        let applied = of_shard(node, "applied_index", first);
-        cluster.wait_for("a log without the split", |_| {
-            node.say("BGREWRITEAOF");
-            of_shard(node, "purged_index", first) >= applied
-        });
+        purge_log(&cluster, node, first);
     }
     cluster.nodes[2].restart();
     let node = &cluster.nodes[2];
@@ -365,6 +366,37 @@ fn a_voter_that_skips_splits_by_snapshots_gets_each_shard() {
     cluster.await_health();
     play(&mut node.client().unwrap(), "MGET a b c d → new new old old \n DBSIZE → 4");
     cluster.assert_equal_digests();
+}
+
+#[test]
+fn a_node_that_restarts_is_ready_when_its_replicas_have_caught_up() {
+    let mut cluster = Cluster::start_with(3, &["--set", "shards.move_bytes_per_s=64kb"]);
+    cluster.nodes[0].expect(&["split", "--shards", "2"], 0, &[]);
+    cluster.nodes[2].kill();
+    cluster.wait_for("a leader", |it| it.nodes[0].say("SET b 1") == "OK");
+    fill(&cluster.nodes[0]);
+    cluster.nodes[..2].iter().for_each(|node| purge_log(&cluster, node, 0));
+    cluster.nodes[2].restart();
+    let [first, second, late] = &cluster.nodes[..] else { unreachable!() };
+    let received = || late.metric("talus_replication_input_bytes_total").unwrap();
+    cluster.wait_for("a part of the data", |_| received() > 200_000.0);
+    assert!(!late.is_ready());
+    first.expect(&["health"], 1, &["degraded"]);
+    for node in [first, second] {
+        assert_eq!(node.say("CONFIG SET shards.move_bytes_per_s 0"), "OK");
+    }
+    cluster.wait_for("readiness", |_| late.is_ready());
+    assert_filled(late);
+    cluster.await_health();
+}
+
+/// Has a node drop what it has applied of the log of the shard from a slot.
+fn purge_log(cluster: &Cluster, node: &Node, first: u16) {
+    let applied = of_shard(node, "applied_index", first);
+    cluster.wait_for("a shorter log", |_| {
+        node.say("BGREWRITEAOF");
+        of_shard(node, "purged_index", first) >= applied
+    });
 }
 
 /// A frame of HTTP/2 (RFC 9113, section 4.1).

@@ -7,6 +7,7 @@
 //! * Which one begins empty, and which one ends, the [`rules`] say.
 
 use std::path::PathBuf;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use storage::{SLOTS, Shared, Store};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, spawn_blocking};
 
+use super::operator::UNLED_MAX;
 use super::{PERIOD, rules};
 use crate::config::Live;
 use crate::fault::fatal;
@@ -58,8 +60,42 @@ impl Host {
         for (shard, listed) in self.roster.running().into_iter().rev() {
             self.open(shard, listed).await?;
         }
+        if self.shards.is_split() {
+            self.shards.is_starting.store(true, Relaxed);
+            tokio::spawn(Arc::clone(self).catch_up());
+        }
         *self.task.lock() = Some(tokio::spawn(Arc::clone(self).run()));
         Ok(())
+    }
+
+    /// The system shard has caught up in a moment. Whoever stops the next node has to wait for the data.
+    async fn catch_up(self: Arc<Self>) {
+        let caught_up = async {
+            while super::catch_up(&self.shards).await.is_err() {
+                tokio::time::sleep(PERIOD).await;
+            }
+            for first in self.shards.map().rows.keys() {
+                while self.is_behind(*first).await {
+                    tokio::time::sleep(PERIOD).await;
+                }
+            }
+        };
+        let mut is_stopping = self.is_stopping.subscribe();
+        tokio::select! {
+            () = caught_up => self.shards.is_starting.store(false, Relaxed),
+            _ = is_stopping.wait_for(|it| *it) => {}
+        }
+    }
+
+    /// Whether this node votes in a shard, and lacks what that has committed. Without a leader there is nothing to wait for.
+    async fn is_behind(&self, first: u16) -> bool {
+        let (map, route) = (self.shards.map(), self.shards.route_of(first));
+        let votes = |row: &&Row| row.voting_nodes().contains(&self.shards.system.identity.node);
+        let Some(row) = map.rows.get(&first).filter(votes) else { return false };
+        match route.serving() {
+            Some(it) => route.unled() < UNLED_MAX && it.consensus.read_index().await.is_err(),
+            None => self.shards.system.consensus.may_be_present(row.leader),
+        }
     }
 
     /// Ends the part of all of them in their shards.

@@ -27,9 +27,9 @@ use std::time::Duration;
 use arc_swap::{ArcSwap, ArcSwapOption};
 use parking_lot::Mutex;
 use proto::node::v1 as wire;
-use raft::{NodeId, ShardId, SnapshotError};
+use raft::{Lost, NodeId, ShardId, SnapshotError};
 use resp::ReplyError;
-use storage::{Stats, Store};
+use storage::{EngineStats, Stats, Store};
 use tonic::transport::Channel;
 
 use super::{Observers, Replica};
@@ -60,6 +60,8 @@ pub struct Shards {
     read: Mutex<(u64, Arc<Common>)>,
     /// The sum of the figures of the routes.
     measured: Mutex<Stats>,
+    /// Whether replicas here may lack what was written before this process began.
+    pub is_starting: AtomicBool,
     observers: Arc<Observers>,
     interest: relay::Interest,
     live: Live,
@@ -82,6 +84,8 @@ pub struct Route {
     unled_s: AtomicU64,
     /// Those of its store, a moment ago.
     stats: Mutex<Stats>,
+    /// Those of its RocksDB, which take long to gather, and its drains and bytes of files then.
+    engine: Mutex<([u64; 2], EngineStats)>,
     relay: relay::Relay,
 }
 
@@ -105,6 +109,7 @@ impl Shards {
             map,
             read,
             measured,
+            is_starting: false.into(),
             observers,
             interest,
             live,
@@ -114,6 +119,24 @@ impl Shards {
     /// Whether this node knows of a split.
     pub fn is_split(&self) -> bool {
         !self.routes.load().is_empty()
+    }
+
+    /// Whether clients should be sent here. One shard without a leader is no reason against it: that is so everywhere.
+    ///
+    /// # Errors
+    /// Why not.
+    pub fn readiness(&self) -> Result<(), String> {
+        self.system.readiness()?;
+        if self.is_starting.load(Relaxed) { Err(Lost::Syncing.to_string()) } else { Ok(()) }
+    }
+
+    /// Whether a replica here that others count on has yet to get its data.
+    pub fn is_syncing(&self) -> bool {
+        let (map, node) = (self.map(), self.system.identity.node);
+        let votes = map.rows.iter().filter(|(_, row)| row.voting_nodes().contains(&node));
+        let shards = votes.map(|(first, _)| ShardId::from_slot(*first)).chain([ShardId::SYSTEM]);
+        let is_syncing = |it: Arc<Replica>| it.consensus.contact() == Err(Lost::Syncing);
+        self.is_starting.load(Relaxed) || shards.filter_map(|it| self.replica(it)).any(is_syncing)
     }
 
     /// The shards with data, in order.
@@ -254,9 +277,21 @@ impl Shards {
         stats
     }
 
+    /// The same of RocksDB.
+    pub fn engine_stats(&self) -> EngineStats {
+        let mut stats = self.system.current.load().engine_stats();
+        self.routes().iter().filter_map(|it| it.engine_stats()).for_each(|it| stats.add(&it));
+        stats
+    }
+
+    /// Bytes of writes of this node's clients that wait or are unanswered.
+    pub fn waiting_bytes(&self) -> usize {
+        self.routes().iter().chain([&self.system_route]).map(|it| it.router.waiting_bytes()).sum()
+    }
+
     /// Takes the figures of the shards with data; of those that rest, a few each time. To be called once a second.
     pub fn measure(&self, second: usize) {
-        const RESTING_MAX: usize = 8;
+        const RESTING_MAX: usize = 16;
         let (routes, mut sum) = (self.routes(), Stats::default());
         for (at, route) in routes.iter().enumerate() {
             route.end_second();
@@ -312,8 +347,9 @@ fn read_system(system: &Replica) -> storage::Result<(Map, Common)> {
 
 impl Route {
     fn new(shard: ShardId, router: Router) -> Self {
-        let (replica, is_serving, nodes, requests, unled_s, stats, relay) = Default::default();
-        Self { shard, router, replica, is_serving, nodes, requests, unled_s, stats, relay }
+        let (replica, is_serving, nodes, requests, unled_s, stats, engine, relay) =
+            Default::default();
+        Self { shard, router, replica, is_serving, nodes, requests, unled_s, stats, engine, relay }
     }
 
     /// Its first slot.
@@ -344,6 +380,15 @@ impl Route {
     fn measure(&self) {
         let stats = self.replica().as_deref().map(measure);
         *self.stats.lock() = stats.unwrap_or_default();
+    }
+
+    fn engine_stats(&self) -> Option<EngineStats> {
+        let Stats { drains, file_bytes, .. } = *self.stats.lock();
+        let (replica, mut known) = (self.replica()?, self.engine.lock());
+        if known.0 != [drains, file_bytes] || !replica.consensus.is_resting() {
+            *known = ([drains, file_bytes], replica.current.load().engine_stats());
+        }
+        Some(known.1.clone())
     }
 
     /// [`Stats::data_bytes`] as measured last.

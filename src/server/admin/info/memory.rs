@@ -31,7 +31,9 @@ pub(super) fn fields(facts: &Facts<'_>) -> Vec<Field> {
     fields.extend(zeros(["mem_cluster_links", "mem_aof_buffer"]));
     fields.push(field("mem_allocator", "jemalloc"));
     fields.push(field("active_defrag_running", 0));
-    fields.push(field("lazyfree_pending_objects", facts.replica.current.load().values_to_free()));
+    let replicas = facts.server.shards.load().replicas();
+    let to_free: u64 = replicas.iter().map(|it| it.current.load().values_to_free()).sum();
+    fields.push(field("lazyfree_pending_objects", to_free));
     facts.server.update_counters();
     let freed = &facts.server.telemetry.counters.values_freed_lazily;
     fields.push(field("lazyfreed_objects", freed.since_reset()));

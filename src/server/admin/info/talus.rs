@@ -18,7 +18,7 @@ pub(super) fn fields(facts: &Facts<'_>) -> Vec<Field> {
         field("feature_level_held_up_by", listed(&replica.held_up_by())),
         field("reads_are_local", u8::from(replica.consensus.reads_are_local())),
         field("log_time_ms", replica.current.load().log_time()),
-        field("waiting_write_bytes", replica.router.waiting_bytes()),
+        field("waiting_write_bytes", facts.server.shards.load().waiting_bytes()),
     ];
     fields.extend(store(&facts.server.shards.load().stats()));
     fields.extend(log(&replica.wal.stats()));
