@@ -309,9 +309,7 @@ impl AdminVerb {
     pub fn without_waiting(self) -> Self {
         match self {
             Self::Wait { timeout_ms, .. } => Self::Wait { replicas: 0, timeout_ms },
-            Self::WaitAof { local, timeout_ms, .. } => {
-                Self::WaitAof { local, replicas: 0, timeout_ms }
-            }
+            Self::WaitAof { timeout_ms, .. } => Self::WaitAof { local: 0, replicas: 0, timeout_ms },
             other => other,
         }
     }

@@ -86,7 +86,7 @@ fn a_node_has_metrics_of_its_replicas_and_of_what_its_clients_ask() {
     }
     assert!(of_shard(holder, "applied_index", 4096).unwrap() > before);
     assert_eq!(of_shard(bystander, "requests_total", 4096), Some(2.0));
-    assert_eq!([holder, bystander].map(|it| it.say("WAITAOF 0 0 0")), ["1 0", "0 0"]);
+    assert_eq!([holder, bystander].map(|it| it.say("WAITAOF 1 0 0")), ["1 0", "0 0"]);
 
     fill(holder);
     assert_eq!(holder.say("SAVE"), "OK");

@@ -81,8 +81,14 @@ pub async fn carry_out(server: &Arc<Server>, client: &Arc<Client>, verb: AdminVe
         Verb::Wait { replicas, timeout_ms } => {
             wait::wait(server, client, replicas, timeout_ms).await
         }
-        Verb::WaitAof { replicas, timeout_ms, .. } => {
-            wait::wait_aof(server, client, replicas, timeout_ms).await
+        Verb::WaitAof { local, replicas, timeout_ms } => {
+            wait::wait_aof(
+                server,
+                client,
+                wait::Copies { is_local: local > 0, replicas },
+                timeout_ms,
+            )
+            .await
         }
         Verb::Failover(request) => replication::failover(server, &request).await,
         Verb::LastSave => persistence::last_save(server),

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use raft::{Consensus, Role};
+use raft::{Consensus, Role, ShardId};
 use resp::{Reply, ReplyError};
 
 use super::blocked::{self, Unblock};
@@ -18,24 +18,41 @@ use crate::server::{Client, Server, reads};
 /// How long the leader has to answer once more when the time is over.
 const LAST_LOOK_MAX: Duration = Duration::from_millis(50);
 
+/// Where writes are on disk, or are to be.
+#[derive(Clone, Copy, Default)]
+pub struct Copies {
+    /// At this node.
+    pub is_local: bool,
+    /// At so many members besides the leader.
+    pub replicas: u64,
+}
+
 /// WAIT: how many members have every write that was answered before it.
 pub async fn wait(server: &Server, client: &Client, replicas: u64, timeout_ms: u64) -> Reply {
-    members_reached(server, client, replicas, timeout_ms).await.map(Reply::count).into()
+    let reached = copies(server, client, Copies { is_local: false, replicas }, timeout_ms).await;
+    reached.map(|it| Reply::count(it.replicas)).into()
 }
 
 /// WAITAOF: the same, and whether this node's disk has them.
-pub async fn wait_aof(server: &Server, client: &Client, replicas: u64, timeout_ms: u64) -> Reply {
-    let reached = members_reached(server, client, replicas, timeout_ms).await;
-    let local = Reply::Integer(has_all_shards(server).await.into());
-    reached.map(|count| Reply::Array(vec![local, Reply::count(count)])).into()
+pub async fn wait_aof(server: &Server, client: &Client, wanted: Copies, timeout_ms: u64) -> Reply {
+    let both = |it: Copies| {
+        Reply::Array(vec![Reply::Integer(it.is_local.into()), Reply::count(it.replicas)])
+    };
+    copies(server, client, wanted, timeout_ms).await.map(both).into()
 }
 
-/// Whether this node has applied what each shard with data has answered. Its log is on disk before that.
-async fn has_all_shards(server: &Server) -> bool {
-    let routes = server.shards.load().routes();
-    let replicas: Option<Vec<_>> = routes.iter().map(|route| route.serving()).collect();
-    let Some(replicas) = replicas else { return false };
-    futures::future::try_join_all(replicas.iter().map(|it| reads::barrier(it))).await.is_ok()
+async fn copies(
+    server: &Server,
+    client: &Client,
+    wanted: Copies,
+    timeout_ms: u64,
+) -> Result<Copies, ReplyError> {
+    if server.is_split() {
+        return in_all_shards(server, client, wanted, timeout_ms).await;
+    }
+    // By then this node has applied them, and its log is on disk before that.
+    let replicas = members_reached(server, client, wanted.replicas, timeout_ms).await?;
+    Ok(Copies { is_local: true, replicas })
 }
 
 async fn members_reached(
@@ -45,9 +62,6 @@ async fn members_reached(
     timeout_ms: u64,
 ) -> Result<u64, ReplyError> {
     let (replica, over) = (server.replica.load_full(), deadline(timeout_ms));
-    if server.is_split() {
-        return in_all_shards(server, client, replicas, timeout_ms).await;
-    }
     // What was answered is in the log, and the end of the log is known at once.
     let mut status = replica.consensus.status();
     if status.role != Role::Leader {
@@ -76,11 +90,12 @@ async fn members_reached(
 async fn in_all_shards(
     server: &Server,
     client: &Client,
-    replicas: u64,
+    wanted: Copies,
     timeout_ms: u64,
-) -> Result<u64, ReplyError> {
+) -> Result<Copies, ReplyError> {
     const PAUSE: Duration = Duration::from_millis(50);
-    let (shards, mut goals, mut reached) = (server.shards.load_full(), BTreeMap::new(), 0);
+    let (shards, mut goals, mut reached) =
+        (server.shards.load_full(), BTreeMap::new(), Copies::default());
     let mut waiting = server.blocked.enter(client.id(), timeout_ms > 0);
     let mut over = std::pin::pin!(deadline(timeout_ms));
     loop {
@@ -89,8 +104,17 @@ async fn in_all_shards(
             let goal = *goals.entry(first).or_insert(leader.applied);
             leader.matched.iter().filter(|matched| **matched >= goal).count() as u64
         };
-        reached = shards.survey().await.into_iter().map(having).min().unwrap_or(0).max(reached);
-        if reached >= replicas {
+        let survey = shards.survey().await;
+        let firsts = Vec::from_iter(survey.keys().copied());
+        reached.replicas = survey.into_iter().map(having).min().unwrap_or(0).max(reached.replicas);
+        let is_applied = |first: &u16| {
+            let applied = shards.replica(ShardId::from_slot(*first))?.consensus.applied();
+            Some(goals.get(first).is_some_and(|goal| applied >= *goal))
+        };
+        // None at a node that lacks a shard: no wait would help there.
+        let is_local = firsts.iter().try_fold(true, |all, first| Some(is_applied(first)? && all));
+        reached.is_local = is_local == Some(true);
+        if reached.replicas >= wanted.replicas && !(wanted.is_local && is_local == Some(false)) {
             return Ok(reached);
         }
         tokio::select! {
