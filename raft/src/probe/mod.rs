@@ -249,6 +249,12 @@ impl<S: StateMachine> Consensus<S> {
         }
     }
 
+    /// Whether a node that is present, this one included, says that it leads a shard with data and has a majority.
+    pub fn is_claimed(&self, shard: ShardId) -> bool {
+        let leads = self.probes().leads.lock().contains(&shard);
+        leads || self.status().members.keys().any(|id| self.probes().claims(*id, shard))
+    }
+
     /// A number that changes with who is present, as which process, and what it leads.
     pub fn news_of_nodes(&self) -> u64 {
         let (probes, mut hasher) = (self.probes(), DefaultHasher::new());

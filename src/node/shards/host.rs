@@ -7,10 +7,10 @@
 //! * Which one begins empty, and which one ends, the [`rules`] say.
 
 use std::path::PathBuf;
-use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures::future::join_all;
 use parking_lot::Mutex;
 use raft::{ConsensusService, DataSetup, ShardId, Status};
 use storage::{SLOTS, Shared, Store};
@@ -19,6 +19,7 @@ use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::operator::UNLED_MAX;
 use super::{PERIOD, rules};
+use crate::clock::now;
 use crate::config::Live;
 use crate::fault::fatal;
 use crate::identity::{Listed, Roster};
@@ -60,9 +61,9 @@ impl Host {
         for (shard, listed) in self.roster.running().into_iter().rev() {
             self.open(shard, listed).await?;
         }
-        if self.shards.is_split() {
-            self.shards.is_starting.store(true, Relaxed);
-            tokio::spawn(Arc::clone(self).catch_up());
+        match self.shards.is_split() {
+            true => drop(tokio::spawn(Arc::clone(self).catch_up())),
+            false => self.shards.set_caught_up(),
         }
         *self.task.lock() = Some(tokio::spawn(Arc::clone(self).run()));
         Ok(())
@@ -74,27 +75,29 @@ impl Host {
             while super::catch_up(&self.shards).await.is_err() {
                 tokio::time::sleep(PERIOD).await;
             }
-            for first in self.shards.map().rows.keys() {
-                while self.is_behind(*first).await {
-                    tokio::time::sleep(PERIOD).await;
-                }
-            }
+            join_all(self.shards.map().rows.keys().map(|first| self.await_data(*first))).await;
         };
         let mut is_stopping = self.is_stopping.subscribe();
         tokio::select! {
-            () = caught_up => self.shards.is_starting.store(false, Relaxed),
+            () = caught_up => self.shards.set_caught_up(),
             _ = is_stopping.wait_for(|it| *it) => {}
         }
     }
 
-    /// Whether this node votes in a shard, and lacks what that has committed. Without a leader there is nothing to wait for.
-    async fn is_behind(&self, first: u16) -> bool {
-        let (map, route) = (self.shards.map(), self.shards.route_of(first));
-        let votes = |row: &&Row| row.voting_nodes().contains(&self.shards.system.identity.node);
-        let Some(row) = map.rows.get(&first).filter(votes) else { return false };
-        match route.serving() {
-            Some(it) => route.unled() < UNLED_MAX && it.consensus.read_index().await.is_err(),
-            None => self.shards.system.consensus.may_be_present(row.leader),
+    /// Waits for what a shard has committed, while this node votes in it. Without a leader there is nothing to wait for.
+    async fn await_data(&self, first: u16) {
+        let (system, shard, mut led) = (&self.shards.system, ShardId::from_slot(first), now());
+        let votes = |row: &Row| row.voting_nodes().contains(&system.identity.node);
+        while led.elapsed() < UNLED_MAX && self.shards.map().rows.get(&first).is_some_and(votes) {
+            if let Some(replica) = self.shards.replica(shard)
+                && replica.consensus.read_index().await.is_ok()
+            {
+                return;
+            }
+            tokio::time::sleep(PERIOD).await;
+            if system.consensus.is_claimed(shard) {
+                led = now();
+            }
         }
     }
 
@@ -107,7 +110,7 @@ impl Host {
         }
         let replicas =
             Vec::from_iter(self.shards.routes().iter().filter_map(|route| route.replica()));
-        futures::future::join_all(replicas.iter().map(|replica| self.close(replica))).await;
+        join_all(replicas.iter().map(|replica| self.close(replica))).await;
     }
 
     async fn run(self: Arc<Self>) {

@@ -60,8 +60,8 @@ pub struct Shards {
     read: Mutex<(u64, Arc<Common>)>,
     /// The sum of the figures of the routes.
     measured: Mutex<Stats>,
-    /// Whether replicas here may lack what was written before this process began.
-    pub is_starting: AtomicBool,
+    /// Whether replicas here have what was written before this process began.
+    has_caught_up: AtomicBool,
     observers: Arc<Observers>,
     interest: relay::Interest,
     live: Live,
@@ -109,7 +109,7 @@ impl Shards {
             map,
             read,
             measured,
-            is_starting: false.into(),
+            has_caught_up: false.into(),
             observers,
             interest,
             live,
@@ -121,13 +121,22 @@ impl Shards {
         !self.routes.load().is_empty()
     }
 
+    /// The replicas here have what was written before this process began.
+    pub fn set_caught_up(&self) {
+        self.has_caught_up.store(true, Relaxed);
+    }
+
+    fn is_starting(&self) -> bool {
+        self.is_split() && !self.has_caught_up.load(Relaxed)
+    }
+
     /// Whether clients should be sent here. One shard without a leader is no reason against it: that is so everywhere.
     ///
     /// # Errors
     /// Why not.
     pub fn readiness(&self) -> Result<(), String> {
         self.system.readiness()?;
-        if self.is_starting.load(Relaxed) { Err(Lost::Syncing.to_string()) } else { Ok(()) }
+        if self.is_starting() { Err(Lost::Syncing.to_string()) } else { Ok(()) }
     }
 
     /// Whether a replica here that others count on has yet to get its data.
@@ -136,7 +145,7 @@ impl Shards {
         let votes = map.rows.iter().filter(|(_, row)| row.voting_nodes().contains(&node));
         let shards = votes.map(|(first, _)| ShardId::from_slot(*first)).chain([ShardId::SYSTEM]);
         let is_syncing = |it: Arc<Replica>| it.consensus.contact() == Err(Lost::Syncing);
-        self.is_starting.load(Relaxed) || shards.filter_map(|it| self.replica(it)).any(is_syncing)
+        self.is_starting() || shards.filter_map(|it| self.replica(it)).any(is_syncing)
     }
 
     /// The shards with data, in order.
