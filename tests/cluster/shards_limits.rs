@@ -1,7 +1,7 @@
 //! Limits of size, work and rate mean with shards what they did without.
 
 use crate::processes::{Cluster, Node, flat};
-use crate::shards::{await_steady, play, with_a_bystander};
+use crate::shards::{await_steady, await_votes, play, with_a_bystander};
 use crate::shards_faults::fill_with;
 
 /// Sets so many keys whose names begin alike.
@@ -86,9 +86,10 @@ fn a_move_is_given_up_for_a_full_disk_and_is_hurried_by_a_higher_rate() {
 
 #[test]
 fn leaders_spread_only_over_the_nodes_that_come_first_by_priority() {
-    let cluster = Cluster::start(3);
-    let last = &cluster.nodes[(cluster.await_leader() + 1) % 3];
-    assert_eq!(last.say("CONFIG SET node.priority 200"), "OK");
+    let mut cluster = Cluster::start(2);
+    cluster.join(&["--set=node.priority=200"]);
+    await_votes(&cluster);
+    let last = &cluster.nodes[2];
     last.expect(&["split", "--shards", "6"], 0, &[]);
     // Without that, each would stay at two.
     cluster.wait_for("leaders to spread", |it| {
