@@ -66,6 +66,10 @@ row_shards-idle() {
   sleep 75
   print_row 'one of them, idle, with 256 shards and with one, % of a core' "$(busy)" "${one[0]}" – '+ 2'
   print_row 'the same, MiB' "$(memory)" "${one[1]}" – '+ 100'
+  # Deletions of nothing, so that no data is left.
+  timeout 90 redis-cli -p "$port" -r -1 del $(seq 1000) >/dev/null || true
+  sleep 40
+  print_row 'the same after 90 s of entries for all, MiB' "$(memory)" – – –
 }
 
 # N: whether the node of that number leads the shard of slot 0
