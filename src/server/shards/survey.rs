@@ -37,7 +37,7 @@ pub struct Held {
     /// The size of its data.
     pub bytes: u64,
     /// Whether its counts are those of its own keys. If not, they are too high.
-    pub is_settled: bool,
+    is_settled: bool,
     dbs: Vec<Counts>,
 }
 
