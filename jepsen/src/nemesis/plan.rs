@@ -8,6 +8,7 @@
 //! Invariants
 //! * The same arguments give the same plan.
 //! * Every fault ends before the plan does, and no two of a name overlap.
+//! * Time permitting, each fault has a turn, and each change of shards one in which nothing is broken.
 //! * Of three nodes and more whose snapshots are wanted one is sent a snapshot in the first cycle.
 //! * In liveness mode a majority of the voters of every key is whole at any time, and hears itself.
 
@@ -36,6 +37,8 @@ const INSTALL: Duration = Duration::from_secs(10);
 const RESTART: Duration = Duration::from_secs(3);
 const REST: Duration = Duration::from_secs(5);
 const FAULTS_MAX: usize = 3;
+/// So many plans are drawn to find one in which each fault has its turn.
+const DRAWS_MAX: usize = 32;
 /// In these nobody serves for a while.
 const DARK: [&str; 2] = ["outage", "twin"];
 /// The others have to make up for whom these break.
@@ -92,32 +95,10 @@ impl Plan {
         if let Some(name) = DARK.iter().find(|name| liveness && wanted.contains(name)) {
             return Err(format!("in {name} no majority is whole"));
         }
-        let mut planner = Planner {
-            rng: ChaCha8Rng::seed_from_u64(seed),
-            deck: Vec::new(),
-            to_install: voters > 2 && wanted.contains(&"snapshot"),
-            wanted,
-            nodes,
-            voters,
-            liveness,
-        };
-        let mut plan = Self { steps: Vec::new() };
-        let mut now = CALM;
-        if planner.wanted == ["pause"] && duration >= LONG_PAUSE_FROM {
-            let (end, fault) = (now + FAULT_LONG, Fault::Pause(Who::Leader));
-            plan.steps.push(Step { start: now, end, fault });
-            now = end + REST;
-        }
-        while !planner.wanted.is_empty() && now + FAULT_MIN <= duration {
-            let cycle = planner.cycle(now, duration);
-            now = cycle.iter().map(|step| step.end).max().unwrap_or(now) + REST;
-            plan.steps.extend(cycle);
-        }
-        plan.steps.sort_by_key(|step| step.start);
-        plan.take_turns();
-        if !liveness {
-            plan.fill_all_disks(nodes);
-        }
+        let rng = ChaCha8Rng::seed_from_u64(seed);
+        let (deck, to_install) = Default::default();
+        let mut planner = Planner { rng, deck, to_install, wanted, nodes, voters, liveness };
+        let plan = planner.fair_plan(duration);
         if plan.steps.is_empty() && !faults.is_empty() {
             return Err(format!("{duration:?} is too short for a fault"));
         }
@@ -125,7 +106,24 @@ impl Plan {
     }
 }
 
+impl Step {
+    fn is_reshard(&self) -> bool {
+        matches!(self.fault, Fault::Reshard { .. })
+    }
+
+    fn overlaps(&self, other: &Self) -> bool {
+        self.start < other.end && other.start < self.end
+    }
+}
+
 impl Plan {
+    /// Whether each fault can be carried out. Shards change only with a majority, which any other fault may take away.
+    fn is_fair_to(&self, wanted: &[&str]) -> bool {
+        let is_calm = |step| self.steps.iter().all(|it| it.is_reshard() || !it.overlaps(step));
+        let turns = || self.steps.iter().filter(|step| !step.is_reshard() || is_calm(step));
+        wanted.iter().all(|name| turns().any(|step| step.fault.name() == *name))
+    }
+
     /// Of what is costly each kind has its turn, and the first is the one that is known to do harm.
     fn take_turns(&mut self) {
         let costs = self.steps.iter_mut().filter_map(|step| match &mut step.fault {
@@ -166,6 +164,34 @@ struct Planner {
 }
 
 impl Planner {
+    /// The first plan that is [fair](Plan::is_fair_to); if the time is too short for one, the first of all.
+    fn fair_plan(&mut self, duration: Duration) -> Plan {
+        let mut plans = Vec::from_iter((0..DRAWS_MAX).map(|_| self.plan(duration)));
+        plans.swap_remove(plans.iter().position(|it| it.is_fair_to(&self.wanted)).unwrap_or(0))
+    }
+
+    fn plan(&mut self, duration: Duration) -> Plan {
+        self.deck.clear();
+        self.to_install = self.voters > 2 && self.wanted.contains(&"snapshot");
+        let (mut plan, mut now) = (Plan { steps: Vec::new() }, CALM);
+        if self.wanted == ["pause"] && duration >= LONG_PAUSE_FROM {
+            let (end, fault) = (now + FAULT_LONG, Fault::Pause(Who::Leader));
+            plan.steps.push(Step { start: now, end, fault });
+            now = end + REST;
+        }
+        while !self.wanted.is_empty() && now + FAULT_MIN <= duration {
+            let cycle = self.cycle(now, duration);
+            now = cycle.iter().map(|step| step.end).max().unwrap_or(now) + REST;
+            plan.steps.extend(cycle);
+        }
+        plan.steps.sort_by_key(|step| step.start);
+        plan.take_turns();
+        if !self.liveness {
+            plan.fill_all_disks(self.nodes);
+        }
+        plan
+    }
+
     fn cycle(&mut self, start: Duration, limit: Duration) -> Vec<Step> {
         let length = self.length();
         // What is to be installed surely has its time, however long the others were to last.

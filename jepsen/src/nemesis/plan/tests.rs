@@ -81,6 +81,23 @@ fn every_fault_that_is_wanted_has_its_turn() {
 }
 
 #[test]
+fn a_short_plan_has_each_fault_and_a_move_while_nobody_is_dead() {
+    for seed in (0..1000).chain([14_998_698_560_292_821_998]) {
+        let steps_of = |faults: [&str; 2], seconds| {
+            let length = Duration::from_secs(seconds);
+            let steps = Plan::of_shards(seed, &named(&faults), length, 4, 3, false).unwrap().steps;
+            faults.map(|name| {
+                Vec::from_iter(steps.iter().filter(|it| it.fault.name() == name).cloned())
+            })
+        };
+        assert!(steps_of(["kill", "pause"], 20).iter().all(|steps| !steps.is_empty()), "{seed}");
+        let [kills, moves] = steps_of(["kill", "shard-move"], 25);
+        let is_alone = |step| !kills.iter().any(|kill| kill.overlaps(step));
+        assert!(!kills.is_empty() && moves.iter().any(is_alone), "{seed}");
+    }
+}
+
+#[test]
 fn where_snapshots_are_wanted_one_is_surely_installed_and_has_the_time_for_it() {
     let sets: [&[&str]; 4] = [
         &["snapshot"],
