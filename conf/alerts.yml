@@ -11,6 +11,14 @@ groups:
           summary: "No node of {{ $labels.job }} can serve: there is no quorum, or no leader."
           mend: "talus doctor, at any node; start the missing voters"
 
+      - alert: TalusShardsWithoutLeader
+        expr: count by (job) (max by (job, shard) (talus_shard_led) == 0)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} of the shards of {{ $labels.job }} have no leader, and their keys are not served."
+          mend: "talus cluster shards names their voters; start those"
+
       - alert: TalusReplicaDiverged
         expr: talus_diverged == 1
         labels: {severity: critical}
@@ -77,6 +85,22 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The leader of {{ $labels.job }} changes again and again."
+          mend: "GET /v1/events tells who was away; look at that machine"
+
+      - alert: TalusShardReplicasBehind
+        expr: count by (job, instance) (max by (job, shard) (talus_shard_committed_index) - on (job, shard) group_right () (talus_shard_applied_index and talus_shard_votes == 1) > 100000)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} of the replicas at {{ $labels.instance }} vote, and do not catch up."
+          mend: "look at its disk and network, and at shards.move_bytes_per_s"
+
+      # Each restart of a node may change the leader of a shard twice: when it fails over, and when leaders spread.
+      - alert: TalusShardLeadersChangeOften
+        expr: count by (job) (max by (job, shard) (changes(talus_shard_term[15m])) > 8)
+        labels: {severity: warning}
+        annotations:
+          summary: "The leaders of {{ $value }} of the shards of {{ $labels.job }} change again and again."
           mend: "GET /v1/events tells who was away; look at that machine"
 
       - alert: TalusWritesSlow

@@ -63,6 +63,28 @@ tests:
       - {eval_time: 16m, expr: *MemberBehind, exp_samples: [{value: 1}]}
   - interval: 1m
     input_series:
+      - {series: 'talus_shard_led{job="talus", instance="a", shard="0"}', values: 0x20}
+      - {series: 'talus_shard_led{job="talus", instance="b", shard="0"}', values: 1x4 0x15}
+      - {series: 'talus_shard_led{job="talus", instance="b", shard="8192"}', values: 1x20}
+    promql_expr_test:
+      - {eval_time: 4m, expr: &ShardsWithoutLeader 'count(ALERTS{alertname="TalusShardsWithoutLeader", alertstate="firing"})'}
+      - {eval_time: 7m, expr: *ShardsWithoutLeader, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'talus_shard_committed_index{job="talus", instance="a", shard="0"}', values: 200000x30}
+      - {series: 'talus_shard_applied_index{job="talus", instance="b", shard="0"}', values: 0x30}
+      - {series: 'talus_shard_votes{job="talus", instance="b", shard="0"}', values: 0x4 1x25}
+    promql_expr_test:
+      - {eval_time: 12m, expr: &ShardReplicasBehind 'count(ALERTS{alertname="TalusShardReplicasBehind", alertstate="firing", instance="b"})'}
+      - {eval_time: 16m, expr: *ShardReplicasBehind, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'talus_shard_term{job="talus", instance="a", shard="0"}', values: 0 70x4 71+1x20}
+    promql_expr_test:
+      - {eval_time: 8m, expr: &ShardLeadersChangeOften 'count(ALERTS{alertname="TalusShardLeadersChangeOften", alertstate="firing"})'}
+      - {eval_time: 16m, expr: *ShardLeadersChangeOften, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
       - {series: 'talus_leader_changes_total{job="talus", instance="a"}', values: 0x4 1+1x20}
     promql_expr_test:
       - {eval_time: 6m, expr: &LeaderChangesOften 'count(ALERTS{alertname="TalusLeaderChangesOften", alertstate="firing"})'}

@@ -80,7 +80,7 @@ fn every_panel_has_something_to_draw_and_every_rule_its_metrics() {
         board.replace("$job", "talus").replace("$instance", ".*").replace("$__rate_interval", "1m");
     let queries = texts(&serde_json::from_str(&board).unwrap(), "expr");
     assert!(queries.len() > 30);
-    for query in &queries {
+    let await_series = |query: &String| {
         cluster.wait_for(query, |_| {
             if query.contains("_key_") {
                 repeat(node, "GET nothing");
@@ -88,7 +88,10 @@ fn every_panel_has_something_to_draw_and_every_rule_its_metrics() {
             }
             prometheus.finds(query)
         });
-    }
+    };
+    queries.iter().filter(|query| !query.contains("talus_shard_")).for_each(await_series);
+    node.expect(&["split", "--shards", "2"], 0, &[]);
+    queries.iter().for_each(await_series);
     let rules = || prometheus.ask("rules", "");
     cluster.wait_for("the rules to run", |_| texts(&rules(), "health").iter().all(|it| it == "ok"));
     let named = texts(&rules(), "query").join(" ");
