@@ -14,6 +14,8 @@ use crate::verify::{KEY, with_one_spoiled};
 
 /// A snapshot of a shard that is [filled](fill) takes [`SNAPSHOT_MIN`] at least.
 const SLOW: [&str; 2] = ["--set", "raft.snapshot_bytes_per_s=1mb"];
+/// With this it takes most of a minute.
+const CRAWLING: [&str; 2] = ["--set", "shards.move_bytes_per_s=64kb"];
 const SNAPSHOT_MIN: Duration = Duration::from_secs(2);
 const VALUES: usize = 48;
 const VALUE_BYTES: usize = 64 << 10;
@@ -370,9 +372,22 @@ fn a_voter_that_skips_splits_by_snapshots_gets_each_shard() {
 
 #[test]
 fn a_node_that_restarts_is_ready_when_its_replicas_have_caught_up() {
-    let mut cluster = Cluster::start_with(3, &["--set", "shards.move_bytes_per_s=64kb"]);
+    let mut cluster = Cluster::start_with(3, &CRAWLING);
     cluster.nodes[0].expect(&["split", "--shards", "2"], 0, &[]);
     cluster.nodes[2].kill();
+    assert_ready_with_the_data(cluster);
+}
+
+#[test]
+fn a_node_that_has_missed_the_first_split_is_ready_when_its_replicas_have_caught_up() {
+    let mut cluster = Cluster::start_with(3, &CRAWLING);
+    cluster.nodes[2].kill();
+    cluster.wait_for("the split", |it| it.nodes[0].cli(&["split", "--shards", "2"]).0 == 0);
+    assert_ready_with_the_data(cluster);
+}
+
+/// Restarts the third node, which is down, when it needs a snapshot.
+fn assert_ready_with_the_data(mut cluster: Cluster) {
     cluster.wait_for("a leader", |it| it.nodes[0].say("SET b 1") == "OK");
     fill(&cluster.nodes[0]);
     cluster.nodes[..2].iter().for_each(|node| purge_log(&cluster, node, 0));

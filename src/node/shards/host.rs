@@ -61,15 +61,12 @@ impl Host {
         for (shard, listed) in self.roster.running().into_iter().rev() {
             self.open(shard, listed).await?;
         }
-        match self.shards.is_split() {
-            true => drop(tokio::spawn(Arc::clone(self).catch_up())),
-            false => self.shards.set_caught_up(),
-        }
+        tokio::spawn(Arc::clone(self).catch_up());
         *self.task.lock() = Some(tokio::spawn(Arc::clone(self).run()));
         Ok(())
     }
 
-    /// The system shard has caught up in a moment. Whoever stops the next node has to wait for the data.
+    /// Whoever stops the next node has to wait for the data. Only the latest map tells where that is: the cluster may have split.
     async fn catch_up(self: Arc<Self>) {
         let caught_up = async {
             while super::catch_up(&self.shards).await.is_err() {

@@ -127,7 +127,7 @@ impl Shards {
     }
 
     fn is_starting(&self) -> bool {
-        self.is_split() && !self.has_caught_up.load(Relaxed)
+        !self.has_caught_up.load(Relaxed)
     }
 
     /// Whether clients should be sent here. One shard without a leader is no reason against it: that is so everywhere.
