@@ -54,6 +54,11 @@ impl<S: StateMachine> Consensus<S> {
         self.inner().growth.sharers.store(shards as u64, Ordering::Relaxed);
     }
 
+    /// Spares a shard that has split from `parent` the reading of all its files for its first snapshot.
+    pub fn inherit_checksums(&self, parent: &Self) {
+        self.0.snapshots.inherit(&parent.0.snapshots);
+    }
+
     /// Has a snapshot taken if the last one is much larger than the files of the state are now: new members would be sent all of it.
     pub fn fit_snapshot_to(&self, file_bytes: u64) {
         if self.0.snapshots.is_larger_than(file_bytes) {

@@ -22,8 +22,8 @@ pub(crate) mod send;
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -108,6 +108,8 @@ pub(crate) struct Snapshots {
     incoming: Incoming,
     installing: PathBuf,
     current: Mutex<Option<SnapshotDir>>,
+    /// One of the shard that this has split from.
+    parent: Mutex<Weak<Held>>,
     is_closed: AtomicBool,
 }
 
@@ -143,12 +145,18 @@ impl Snapshots {
             incoming,
             installing,
             current: Mutex::new(current),
+            parent: Mutex::default(),
             is_closed: false.into(),
         })
     }
 
     pub fn current(&self) -> Option<SnapshotDir> {
         self.current.lock().clone()
+    }
+
+    /// Lets the first snapshot take the checksums of the files that it shares with the parent's, while that has it.
+    pub fn inherit(&self, parent: &Self) {
+        *self.parent.lock() = parent.current().map(|it| Arc::downgrade(&it.0)).unwrap_or_default();
     }
 
     /// The size of the current snapshot.
@@ -206,7 +214,7 @@ impl Snapshots {
             last_log_id: applied.as_ref().map(|applied| applied.last),
             last_membership: applied.map_or_else(StoredMembership::default, |a| a.membership),
         };
-        let known = self.current();
+        let known = self.current().or_else(|| self.parent.lock().upgrade().map(SnapshotDir));
         let known = known.as_ref().map(|dir| (dir.data(), dir.manifest()));
         let manifest = Manifest { meta, files: files::describe(&data, known)? };
         self.publish(path, manifest)

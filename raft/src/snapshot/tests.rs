@@ -131,6 +131,24 @@ fn the_same_state_again_takes_the_place_of_the_first() {
 }
 
 #[test]
+fn a_child_reads_only_the_files_that_it_does_not_share_with_its_parent() {
+    let ((_parent_dir, parent), (_dir, child)) = (open(), open());
+    let before = parent.build(checkpointer(10), applied_in).expect("builds");
+    let shared = before.data().join("1.sst");
+    // Whoever reads it again finds another checksum.
+    fs::write(&shared, vec![8; 3000]).expect("writes");
+    let linking: Checkpointer = Box::new(move |dir| {
+        checkpointer(11)(dir)?;
+        fs::remove_file(dir.join("1.sst"))?;
+        fs::hard_link(shared, dir.join("1.sst"))
+    });
+    child.inherit(&parent);
+    let after = child.build(linking, applied_in).expect("builds");
+    let is_same = |at: usize| before.manifest().files[at] == after.manifest().files[at];
+    assert_eq!([is_same(0), is_same(1)], [true, false]);
+}
+
+#[test]
 fn a_broken_transfer_goes_on_where_it_ended() {
     let (_from_dir, sender) = open();
     let from = sender.build(checkpointer(30), applied_in).expect("builds");

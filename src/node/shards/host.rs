@@ -211,9 +211,10 @@ impl Host {
         route.set_replica(Some(Arc::new(replica)));
         self.shards.set_serving(&route, consensus.glance(is_to_stay));
         tokio::spawn(serve_when_filled(Arc::clone(&self.shards), route, consensus.watch()));
-        let parent_leads =
-            if first == 0 { system.leads() } else { parent.replica().is_some_and(|it| it.leads()) };
-        if parent_leads && consensus.glance(rules::is_newborn) {
+        let parent = if first == 0 { Some(Arc::clone(system)) } else { parent.replica() };
+        let Some(parent) = parent else { return Ok(()) };
+        consensus.inherit_checksums(&parent.consensus);
+        if parent.leads() && consensus.glance(rules::is_newborn) {
             tokio::spawn(async move { consensus.campaign().await });
         }
         Ok(())
