@@ -81,10 +81,7 @@ async fn make(server: &Arc<Server>, replica: &Replica, action: &Action) -> Resul
         }
         Action::Remove { id, force } => consensus.remove(id, force).await?,
         Action::Replace { id, with, force: false } if server.is_split() => {
-            if !consensus.status().voters.contains(&with) {
-                consensus.promote(with, false).await?;
-            }
-            remove_when_vacant(server, replica, id).await?;
+            replace_when_vacant(server, replica, id, with).await?
         }
         Action::Replace { id, with, force } => consensus.replace(id, with, force).await?,
         Action::Drain { id, force } => drain::begin(server, id, force).await?,
@@ -109,6 +106,25 @@ async fn remove_when_vacant(server: &Server, replica: &Replica, id: NodeId) -> R
         operator::vacate(server, id).await?;
     }
     Ok(consensus.remove(id, false).await?)
+}
+
+/// Only a voter takes replicas, unless the system shard can have no more: then `with` gets its vote last.
+async fn replace_when_vacant(
+    server: &Server,
+    replica: &Replica,
+    id: NodeId,
+    with: NodeId,
+) -> Result<(), Refusal> {
+    let (consensus, voters) = (&replica.consensus, replica.consensus.status().voters);
+    if !voters.contains(&with) {
+        if voters.len() >= raft::VOTERS_MAX {
+            consensus.check_votes(Some(id), Some(with)).await?;
+            operator::vacate(server, id).await?;
+            return Ok(consensus.replace(id, with, false).await?);
+        }
+        consensus.promote(with, false).await?;
+    }
+    remove_when_vacant(server, replica, id).await
 }
 
 /// What an action would do at this node, which must lead.
