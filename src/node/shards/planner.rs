@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft::{NodeId, VOTERS_MAX};
+use raft::{NodeId, Status, VOTERS_MAX};
 
 use super::balance::{self, Layout};
 use super::operator::{SHARDS_MAX, check_splittable};
@@ -38,23 +38,21 @@ pub(super) async fn run(server: Arc<Server>) {
 pub(super) fn layout(shards: &Shards, config: &Config, leaving: &BTreeSet<NodeId>) -> Layout {
     let consensus = &shards.system.consensus;
     let status = consensus.status();
-    // Beyond the voters that the system shard can have, nodes stay its learners.
-    let is_full = status.voters.len() >= VOTERS_MAX;
-    let may_vote = |(id, node): &(&NodeId, &raft::Node)| {
-        !node.replica && !node.reserved && (is_full || status.voters.contains(id))
-    };
-    let nodes = status
-        .members
-        .iter()
-        .filter(may_vote)
-        .map(|(id, _)| *id)
-        .filter(|id| !leaving.contains(id));
+    let nodes = &hosts(&status) - leaving;
     let is_away = |id: &&NodeId| {
         **id != status.node && consensus.silence_of(**id).is_none_or(|it| it > AWAY_AFTER)
     };
     let away = status.members.keys().filter(is_away).copied().collect();
     let spare = status.members.keys().filter_map(|id| Some((*id, consensus.spare_bytes_of(*id)?)));
-    Layout::of(&shards.map(), nodes.collect(), away, spare.collect(), config.shards.voters as usize)
+    Layout::of(&shards.map(), nodes, away, spare.collect(), config.shards.voters as usize)
+}
+
+/// The nodes that may have replicas with data. In a large cluster those are learners of the system shard, too: also while
+/// that lacks a voter, or the removal of one would have them all emptied.
+fn hosts(system: &Status) -> BTreeSet<NodeId> {
+    let may_vote = system.members.iter().filter(|(_, node)| !node.replica && !node.reserved);
+    let may_vote = BTreeSet::from_iter(may_vote.map(|(id, _)| *id));
+    if may_vote.len() >= VOTERS_MAX { may_vote } else { &may_vote & &system.voters }
 }
 
 fn revise(server: &Server, shards: &Shards, mut plan: Plan) -> Plan {
@@ -100,4 +98,18 @@ fn unasked_splits(shards: &Shards, map: &Map, config: &Config) -> BTreeSet<u16> 
         .filter(|(first, row)| row.bytes.is_some_and(is_large) && row.end - **first > 1);
     let middles = large.map(|(first, row)| first.midpoint(row.end));
     middles.take(SHARDS_MAX.saturating_sub(map.rows.len())).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_learners_of_a_large_cluster_have_replicas_also_while_a_vote_is_vacant() {
+        let count = |members: u64, voters: u64| {
+            let members = (1..=members).map(|id| (id, raft::Node::default())).collect();
+            hosts(&Status { members, voters: (1..=voters).collect(), ..Status::default() }).len()
+        };
+        assert_eq!([count(4, 3), count(9, 7), count(8, 6), count(7, 6)], [3, 9, 8, 7]);
+    }
 }
