@@ -29,6 +29,9 @@ pub struct ShardsView {
     /// Whether there are none only because no disk has the room.
     #[serde(default)]
     pub lacks_room: bool,
+    /// Whether replicas would move if a node that is away came back.
+    #[serde(default)]
+    pub awaits_node: bool,
 }
 
 /// One shard. What only its replicas know is missing while none answers.

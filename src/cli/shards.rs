@@ -14,6 +14,7 @@ use crate::admin::shards::{Move, ShardView, ShardsView};
 
 /// Between two looks at what is waited for.
 const PAUSE: Duration = Duration::from_millis(250);
+const AWAY: &str = "moves wait for a node that is away: start it, or remove it";
 const NO_ROOM: &str = "replicas would move, but no disk has the room";
 
 #[derive(Subcommand)]
@@ -177,6 +178,7 @@ fn activity(view: &ShardsView) -> String {
         view.moving
             .map(|it| format!("{}; moves to balance: {}", describe(view, &it), view.moves.len())),
         view.lacks_room.then(|| NO_ROOM.into()),
+        view.awaits_node.then(|| AWAY.into()),
         (leaderless > 0).then(|| format!("shards without a leader: {leaderless}")),
     ];
     lines.into_iter().flatten().map(|line| format!(" {line}\n")).collect()
@@ -186,6 +188,9 @@ fn activity(view: &ShardsView) -> String {
 pub fn moves(view: &ShardsView) -> String {
     if view.lacks_room {
         return format!("{NO_ROOM}\n");
+    }
+    if view.awaits_node {
+        return format!("{AWAY}\n");
     }
     if view.moves.is_empty() {
         return "the nodes have about as much; nothing would move\n".into();

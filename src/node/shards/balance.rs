@@ -112,6 +112,11 @@ impl Layout {
         Self { away, stuck, ..self.clone() }.next_move(true).is_none()
     }
 
+    /// Whether nothing moves only because a node is away.
+    pub fn awaits_node(&self) -> bool {
+        self.next_move(true).is_none() && !self.is_balanced()
+    }
+
     /// How many shards have too few voters.
     pub fn short_of_voters(&self) -> usize {
         self.shards.values().filter(|(_, voters)| voters.len() < self.voters).count()
@@ -124,6 +129,10 @@ impl Layout {
             let (_, voters) = self.shards.get_mut(&it.shard)?;
             voters.retain(|node| Some(*node) != it.from);
             voters.extend(it.to);
+            let bytes = self.bytes.get(&it.shard).unwrap_or(&0);
+            if let Some(spare) = it.to.and_then(|node| self.spare.get_mut(&node)) {
+                *spare -= bytes;
+            }
             Some(it)
         };
         std::iter::from_fn(next).collect()
@@ -233,6 +242,14 @@ mod tests {
     }
 
     #[test]
+    fn the_moves_that_are_shown_fit_together() {
+        let map = map(16, &[1, 2, 3]);
+        let bytes = map.rows.keys().map(|first| (*first, 100)).collect();
+        let layout = Layout { bytes, spare: [(4, 500)].into(), ..layout(&map, &[1, 2, 3, 4], &[]) };
+        assert_eq!(layout.moves().len(), 2);
+    }
+
+    #[test]
     fn three_more_nodes_get_half_and_no_replica_moves_twice() {
         let layout = layout(&map(16, &[1, 2, 3]), &[1, 2, 3, 4, 5, 6], &[]);
         assert_eq!(layout.next_move(false), None);
@@ -260,7 +277,7 @@ mod tests {
     #[test]
     fn a_balance_waits_for_a_node_that_is_away() {
         let layout = layout(&map(4, &[1, 2, 3]), &[1, 2, 3, 4], &[4]);
-        assert!(layout.next_move(true).is_none() && !layout.is_balanced());
+        assert!(layout.awaits_node());
     }
 
     #[test]

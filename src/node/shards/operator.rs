@@ -55,6 +55,7 @@ pub async fn view(server: &Server) -> ShardsView {
         leaving: leaving.into_iter().collect(),
         moving,
         lacks_room: moving.is_none() && layout.lacks_room(true),
+        awaits_node: moving.is_none() && layout.awaits_node(),
         moves: layout.moves(),
     }
 }
