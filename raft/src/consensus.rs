@@ -228,8 +228,8 @@ impl<S: StateMachine> Consensus<S> {
             took: Duration::ZERO,
             tasks: tasks.clone(),
         };
-        let (name, fault) = (format!("shard-{shard}"), Arc::clone(&on_fault));
-        let (worker, ended) = Worker::start(name, applier, options.apply_chunks_max, fault);
+        let fault = Arc::clone(&on_fault);
+        let (worker, ended) = Worker::start(applier, options.apply_chunks_max, fault);
         let local = Arc::new(LocalReads::new(node));
         let growth = Arc::new(Growth::new(options.log_bytes_kept));
         let observed = Observed {

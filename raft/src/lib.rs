@@ -38,6 +38,7 @@ mod network;
 mod observe;
 mod options;
 mod peers;
+mod pool;
 mod probe;
 mod read;
 mod recency;

@@ -1,4 +1,4 @@
-//! The shard's own thread, which applies what is committed.
+//! Applies what a shard has committed. "The thread" is whichever of the [pool](crate::pool) works for it at the time.
 //!
 //! Consensus hands over committed entries and goes on; this thread waits until they are on the
 //! local disk, applies them, publishes how far it came, and only then answers. Where this node votes
@@ -233,7 +233,6 @@ impl<S: StateMachine> Worker<S> {
     /// Starts the thread, with a queue of so many jobs. The receiver resolves when it has ended
     /// and the state machine is closed.
     pub fn start(
-        name: String,
         applier: Applier<S>,
         jobs_max: usize,
         on_fault: OnFault,
@@ -247,7 +246,7 @@ impl<S: StateMachine> Worker<S> {
             on_fault: Arc::clone(&on_fault),
             jobs,
         };
-        beside::start(name, async move {
+        beside::start(async move {
             // The node was told of a fault; consensus finds the queue closed.
             let _ = run(&applier, queue, &waiting, &on_fault).await;
             drop(applier);
