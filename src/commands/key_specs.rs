@@ -384,6 +384,15 @@ impl Keys {
         !self.0.iter().any(|spec| spec.flags.is_key())
     }
 
+    /// Whether the word after the command's name is a key, and there is no other.
+    pub fn is_first_word(&self) -> bool {
+        matches!(
+            self.0,
+            [KeySpec { begin: Begin::Word(1), find: Find::Range { last: 0, .. }, flags, .. }]
+                if flags.is_key()
+        )
+    }
+
     /// The keys of `request`, each with what happens to it.
     pub fn of<'r>(&self, request: &'r [Bytes]) -> impl Iterator<Item = (&'r Bytes, KeyFlags)> {
         let specs = self.0.iter().filter(|spec| spec.flags.is_key());

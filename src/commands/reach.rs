@@ -68,6 +68,11 @@ impl Command {
         matches!(self.reach(), Reach::Keys | Reach::EachKey(..))
     }
 
+    /// The slot of a request if its command, like most, concerns one key and nothing else. That is quick to tell.
+    pub fn sole_slot(&self, request: &[Bytes]) -> Option<u16> {
+        request.get(1).filter(|_| self.keys.is_first_word()).map(|key| slot_of(key))
+    }
+
     /// The slots that a request names.
     pub fn slots_of<'r>(&self, request: &'r [Bytes]) -> impl Iterator<Item = u16> + use<'r, '_> {
         let named = match (self.name, request.get(1)) {
@@ -117,6 +122,17 @@ impl Merge {
 mod tests {
     use super::*;
     use crate::commands::{by_id, names};
+
+    #[test]
+    fn a_sole_slot_is_all_that_a_request_concerns() {
+        let request = ["name", "1", "other", "words"].map(Bytes::from);
+        for row in names().enumerate().filter_map(|(id, _)| by_id(id)) {
+            if let Some(slot) = row.sole_slot(&request) {
+                let concerned = (row.reach(), Vec::from_iter(row.slots_of(&request)));
+                assert_eq!(concerned, (Reach::Keys, vec![slot]), "{}", row.name);
+            }
+        }
+    }
 
     /// A new command without keys is refused in a cluster with shards until it is listed, here or above.
     #[test]

@@ -30,12 +30,21 @@ pub fn reach(item: &Item) -> Reach {
 
 /// The slot by which an item goes to one shard; none if it concerns several, or none.
 pub fn one_slot(item: &Item) -> Option<u16> {
-    first_if_enough(reach(item), slots(item))
+    sole_slot(item).or_else(|| first_if_enough(reach(item), slots(item)))
 }
 
 /// The same of a request.
 pub fn one_slot_of(command: &Command, request: &[Bytes]) -> Option<u16> {
-    first_if_enough(command.reach(), command.slots_of(request))
+    let any = || first_if_enough(command.reach(), command.slots_of(request));
+    command.sole_slot(request).or_else(any)
+}
+
+/// The [sole slot](Command::sole_slot) of an item that is a request and nothing else.
+fn sole_slot(item: &Item) -> Option<u16> {
+    let ([request], [], 0) = (&item.requests[..], &item.watches[..], item.session) else {
+        return None;
+    };
+    commands::resolve_at(u32::MAX, &request.args).ok()?.sole_slot(&request.args)
 }
 
 /// What names no slot belongs to the first.
@@ -64,6 +73,9 @@ fn commands_of(item: &Item) -> impl Iterator<Item = (&'static Command, &[Bytes])
 /// Where the next shard begins.
 pub fn check_address(view: &View<'_>, item: &Item) -> Result<(), ReplyError> {
     let end = view.slots().end;
+    if sole_slot(item).is_some_and(|slot| slot < end) {
+        return Ok(());
+    }
     let is_beyond = match reach(item) {
         Reach::Keys | Reach::Cursor => slots(item).next().unwrap_or(0) >= end,
         Reach::EachKey(..) => slots(item).any(|slot| slot >= end),
@@ -79,6 +91,10 @@ pub fn check_address(view: &View<'_>, item: &Item) -> Result<(), ReplyError> {
 /// # Errors
 /// What its client is told.
 pub fn check_whole(view: &View<'_>, item: &Item) -> Result<(), ReplyError> {
+    let own = view.slots();
+    if sole_slot(item).is_some_and(|slot| own.contains(&slot)) {
+        return Ok(());
+    }
     let is_too_wide = |command: &&Command| match item.transaction {
         true => !command.stays_with_keys(),
         false => command.reach() == Reach::Unsplit,
@@ -87,7 +103,6 @@ pub fn check_whole(view: &View<'_>, item: &Item) -> Result<(), ReplyError> {
         let place = if item.transaction { " in a transaction" } else { "" };
         return Err(needs_one_shard(&format!("'{}'{place}", command.name)));
     }
-    let own = view.slots();
     if slots(item).all(|slot| own.contains(&slot)) { Ok(()) } else { Err(ReplyError::CrossSlot) }
 }
 
