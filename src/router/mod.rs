@@ -19,6 +19,7 @@ mod broadcast;
 mod link;
 mod outbox;
 mod packer;
+mod replies;
 mod service;
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -30,9 +31,9 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use proto::log::v1::Item;
 use raft::{NodeId, Peers, ShardId, Status, node_of};
-use resp::{Reply, ReplyError};
+use resp::ReplyError;
 use tokio::runtime::Handle;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::watch;
 
 use crate::telemetry::Metrics;
 use crate::telemetry::traces::Parent;
@@ -44,6 +45,7 @@ use packer::Done;
 pub use broadcast::Broadcast;
 pub use outbox::uncertain;
 pub use packer::{Hold, Packer, PackerLimits};
+pub use replies::Awaited;
 pub use service::{ForwardStream, serve_forward};
 
 /// What a client hears when nothing is written here because the node is about to change clusters.
@@ -150,21 +152,19 @@ impl Router {
         self.inner.reroute();
     }
 
-    /// Hands over commands of one connection; their replies come in the same order. Their way is a part of
-    /// `trace`, if there is one.
+    /// Hands over commands of one connection, one for each of the `replies`. Their way is a part of `trace`, if there is one.
     ///
-    /// # Errors
-    /// `BUSY` when too much is waiting, `CLUSTERDOWN` when it is closed: nothing was proposed.
+    /// They are answered `BUSY` when too much is waiting, and `CLUSTERDOWN` when it is closed: nothing was proposed.
     pub fn submit<'i>(
         &self,
         items: impl IntoIterator<Item = &'i Item>,
+        replies: Awaited,
         trace: Option<&Parent>,
-    ) -> Result<oneshot::Receiver<Vec<Reply>>, ReplyError> {
-        let answer = self.inner.accept(items, trace)?;
+    ) {
+        self.inner.accept(items, replies, trace);
         if !self.inner.is_due.swap(true, Ordering::AcqRel) {
             self.inner.home().spawn(send_soon(Arc::clone(&self.inner)));
         }
-        Ok(answer)
     }
 
     /// Takes no more writes, and returns when those that it has taken are answered.
@@ -209,14 +209,15 @@ impl Inner {
     fn accept<'i>(
         self: &Arc<Self>,
         items: impl IntoIterator<Item = &'i Item>,
+        replies: Awaited,
         trace: Option<&Parent>,
-    ) -> Result<oneshot::Receiver<Vec<Reply>>, ReplyError> {
+    ) {
         // Locked first: whoever closes the router and finds the outbox empty knows that it stays so.
         let mut outbox = self.outbox.lock();
         if self.is_closed.load(Ordering::Relaxed) {
-            return Err(ReplyError::ClusterDown(CLOSED.into()));
+            return replies.fail(&ReplyError::ClusterDown(CLOSED.into()));
         }
-        let answer = outbox.accept(items, trace, Instant::now())?;
+        outbox.accept(items, replies, trace);
         let is_first = !self.is_timed.swap(true, Ordering::Relaxed);
         if is_first {
             self.home().spawn(watch_deadlines(Arc::downgrade(self)));
@@ -228,7 +229,6 @@ impl Inner {
         if outbox.waiting_commands() >= ENOUGH_COMMANDS {
             self.pump(&mut outbox);
         }
-        Ok(answer)
     }
 
     /// Sends what can be sent.

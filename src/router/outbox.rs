@@ -9,9 +9,8 @@ use proto::log::put_item;
 use proto::log::v1::{Item, Origin};
 use raft::{Mutant, NodeId};
 use resp::{Reply, ReplyError};
-use tokio::sync::oneshot;
 
-use super::RouterLimits;
+use super::{Awaited, RouterLimits};
 use crate::telemetry::traces::{Parent, Span};
 
 /// Where batches go.
@@ -62,12 +61,9 @@ pub struct Shipment {
 /// The writes of one connection that were handed over together.
 #[derive(Debug)]
 struct Ticket {
-    commands: usize,
+    replies: Awaited,
     /// Encoded size of the commands.
     bytes: usize,
-    answer: oneshot::Sender<Vec<Reply>>,
-    since: Instant,
-    deadline: Instant,
     trace: Option<Box<Parent>>,
 }
 
@@ -135,32 +131,23 @@ impl Outbox {
         self.waiting_commands
     }
 
-    /// Takes commands of one connection.
-    ///
-    /// # Errors
-    /// `BUSY` when the limit of waiting bytes is reached.
+    /// Takes commands of one connection, one for each of the `replies`. They are `BUSY` when the limit of waiting bytes is reached.
     pub fn accept<'i>(
         &mut self,
         items: impl IntoIterator<Item = &'i Item>,
+        replies: Awaited,
         trace: Option<&Parent>,
-        now: Instant,
-    ) -> Result<oneshot::Receiver<Vec<Reply>>, ReplyError> {
+    ) {
         if self.bytes() >= self.limits.waiting_bytes_max {
-            return Err(ReplyError::Raw("BUSY too many writes are waiting for the log".into()));
+            let busy = ReplyError::Raw("BUSY too many writes are waiting for the log".into());
+            return replies.fail(&busy);
         }
         let before = self.waiting.len();
         let commands = items.into_iter().map(|item| put_item(item, &mut self.waiting)).count();
+        assert_eq!(commands, replies.count(), "a batch's replies are told apart by their number");
         self.waiting_commands += commands;
-        let (answer, replies) = oneshot::channel();
-        self.waiting_tickets.push_back(Ticket {
-            commands,
-            bytes: self.waiting.len() - before,
-            answer,
-            since: now,
-            deadline: now + self.limits.timeout,
-            trace: trace.cloned().map(Box::new),
-        });
-        Ok(replies)
+        let (bytes, trace) = (self.waiting.len() - before, trace.cloned().map(Box::new));
+        self.waiting_tickets.push_back(Ticket { replies, bytes, trace });
     }
 
     /// The next batch that may be sent now, if any.
@@ -187,8 +174,8 @@ impl Outbox {
             epoch: self.epoch,
             route,
             batch,
-            commands: flight.tickets.iter().map(|ticket| ticket.commands).sum(),
-            since: flight.tickets.first()?.since,
+            commands: flight.tickets.iter().map(|ticket| ticket.replies.count()).sum(),
+            since: flight.tickets.first()?.replies.since,
             traces: flight.trace(route),
         })
     }
@@ -239,7 +226,7 @@ impl Outbox {
                 break;
             }
             bytes += ticket.bytes;
-            self.waiting_commands -= ticket.commands;
+            self.waiting_commands -= ticket.replies.count();
             taken += 1;
         }
         (self.waiting_tickets.drain(..taken).collect(), bytes)
@@ -261,16 +248,13 @@ impl Outbox {
         let Some(flight) = self.land(at) else { return };
         self.last_applied = self.last_applied.max(flight.sequence);
         let mut replies = replies.into_iter();
-        for ticket in flight.tickets {
-            // A connection that is gone wants no answer.
-            let _ = ticket.answer.send(replies.by_ref().take(ticket.commands).collect());
-        }
+        flight.tickets.into_iter().for_each(|ticket| ticket.replies.give(&mut replies));
     }
 
     /// Answers every command of a batch with one error.
     fn fail(&mut self, at: usize, error: &ReplyError) {
         if let Some(flight) = self.land(at) {
-            flight.tickets.into_iter().for_each(|ticket| ticket.fail(error));
+            flight.tickets.into_iter().for_each(|ticket| ticket.replies.fail(error));
         }
     }
 
@@ -334,7 +318,8 @@ impl Outbox {
 
     /// Ends the waits whose time is over.
     pub fn expire(&mut self, now: Instant) {
-        let due = |t: &Ticket| t.deadline <= now;
+        let timeout = self.limits.timeout;
+        let due = |t: &Ticket| t.replies.since + timeout <= now;
         while let Some(at) = self.flights.iter().position(|f| f.tickets.iter().all(due)) {
             let error = match self.flights.get(at) {
                 Some(f) if f.perhaps_proposed || (f.sent.is_some() && f.departed) => uncertain(),
@@ -342,10 +327,10 @@ impl Outbox {
             };
             self.fail(at, &error);
         }
-        while let Some(ticket) = self.waiting_tickets.pop_front_if(|t| t.deadline <= now) {
+        while let Some(ticket) = self.waiting_tickets.pop_front_if(|t| due(t)) {
             self.waiting.advance(ticket.bytes);
-            self.waiting_commands -= ticket.commands;
-            ticket.fail(&no_leader());
+            self.waiting_commands -= ticket.replies.count();
+            ticket.replies.fail(&no_leader());
         }
     }
 }
@@ -375,13 +360,6 @@ impl Flight {
     }
 }
 
-impl Ticket {
-    fn fail(self, error: &ReplyError) {
-        let replies = vec![Reply::Error(error.clone()); self.commands];
-        let _ = self.answer.send(replies);
-    }
-}
-
 /// `Batch { origin, items }`; the items are encoded fields already.
 fn encode_batch(origin: &Origin, items: &Bytes) -> Bytes {
     let mut batch = BytesMut::with_capacity(items.len() + 48);
@@ -393,6 +371,8 @@ fn encode_batch(origin: &Origin, items: &Bytes) -> Bytes {
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
+
+    use futures::FutureExt;
 
     use super::*;
 
@@ -411,18 +391,18 @@ mod tests {
     }
 
     /// A write, and the batch that carries it to the leader.
-    fn send(outbox: &mut Outbox) -> (oneshot::Receiver<Vec<Reply>>, Shipment) {
-        let answer =
-            outbox.accept(&[Item::default()], None, Instant::now()).expect("there is room");
+    fn send(outbox: &mut Outbox) -> (impl Future<Output = Vec<Reply>> + use<>, Shipment) {
+        let (replies, answer) = Awaited::new(1);
+        outbox.accept(&[Item::default()], replies, None);
         let shipment = outbox.next_shipment().expect("it is sent");
         assert_eq!(shipment.route, LEADER);
         (answer, shipment)
     }
 
     /// What the client hears when its time is over.
-    fn expired(outbox: &mut Outbox, mut answer: oneshot::Receiver<Vec<Reply>>) -> String {
+    fn expired(outbox: &mut Outbox, answer: impl Future<Output = Vec<Reply>>) -> String {
         outbox.expire(Instant::now() + Duration::from_secs(2));
-        let replies = answer.try_recv().expect("answered");
+        let replies = answer.now_or_never().expect("answered");
         let Some(Reply::Error(error)) = replies.first() else { panic!("no error: {replies:?}") };
         error.to_string()
     }

@@ -56,10 +56,10 @@ impl Reading<'_> {
     ) -> io::Result<()> {
         let groups = shards.group(0..queries.len(), |at| slots[at]);
         let (server, mut sources) = (self.server, vec![Source::Elsewhere; queries.len()]);
-        let prepared = groups.iter().map(|(route, places)| {
+        let prepared = join_all(groups.iter().map(|(route, places)| {
             prepare(server, shards, route, places.iter().map(|at| &queries[*at]).collect())
-        });
-        for ((_, places), found) in groups.iter().zip(join_all(prepared).await) {
+        }));
+        for (found, (_, places)) in prepared.await.into_iter().zip(groups.iter()) {
             places.iter().zip(found).for_each(|(at, source)| sources[*at] = source);
         }
         let (mut sources, mut at) = (sources.into_iter().peekable(), 0);

@@ -17,7 +17,7 @@ use super::{Barred, Pause};
 use crate::backup::Hold;
 use crate::identity::{DataError, Identity, Life, Marks};
 use crate::keyspace::{Current, Keyspace, users};
-use crate::router::{Broadcast, Packer, Router};
+use crate::router::{Awaited, Broadcast, Packer, Router};
 use crate::telemetry::traces::Parent;
 
 /// A replica, the way to its leader, and what it shares with the others of its node.
@@ -220,12 +220,12 @@ impl Replica {
         items: &[Item],
         trace: Option<&Parent>,
     ) -> impl Future<Output = Vec<Reply>> + use<> {
-        let answer = self.serves().and_then(|()| self.router.submit(items, trace));
-        let count = items.len();
-        async move {
-            let replies = async { answer?.await.map_err(|_| crate::router::uncertain()) };
-            replies.await.unwrap_or_else(|error| vec![Reply::Error(error); count])
+        let (awaited, replies) = Awaited::new(items.len());
+        match self.serves() {
+            Ok(()) => self.router.submit(items, awaited, trace),
+            Err(error) => awaited.fail(&error),
         }
+        replies
     }
 
     /// Removes so many keys whose time has come, but none during a pause. Either way that pushes log time

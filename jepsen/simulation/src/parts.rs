@@ -32,8 +32,8 @@ use talus::clock::{LogClock, wall_clock_ms};
 use talus::identity::Roster;
 use talus::keyspace::{Current, Home, Keyspace, placement};
 use talus::router::{
-    ForwardStream, Packer, PackerLimits, Router, RouterContext, RouterLimits, serve_forward,
-    uncertain,
+    Awaited, ForwardStream, Packer, PackerLimits, Router, RouterContext, RouterLimits,
+    serve_forward,
 };
 use talus::server::shards::map::Map;
 use talus::telemetry::Metrics;
@@ -289,10 +289,9 @@ impl Parts {
 
     /// Has the log of a shard carry out an item.
     pub async fn write_to(&self, shard: ShardId, item: &Item) -> Reply {
-        match self.router(shard).submit([item], None) {
-            Ok(answer) => answer.await.map_or(uncertain().into(), |mut replies| replies.remove(0)),
-            Err(busy) => Reply::Error(busy),
-        }
+        let (awaited, replies) = Awaited::new(1);
+        self.router(shard).submit([item], awaited, None);
+        replies.await.remove(0)
     }
 
     /// The same in whichever shard has its keys.

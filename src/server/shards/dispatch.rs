@@ -21,6 +21,7 @@ use super::{Route, Shards, remote};
 use crate::commands::{Merge, Reach};
 use crate::config::Consistency;
 use crate::keyspace::{placement, users};
+use crate::router::Awaited;
 use crate::server::{Server, reads};
 use crate::telemetry::traces::Parent;
 
@@ -31,6 +32,27 @@ pub enum Way<'a> {
     Log(Option<&'a Parent>),
     /// From a state that is new enough for a level.
     Read(&'a Arc<Server>, Consistency),
+}
+
+/// Places in a list, by their shards. All go by one map: with a split in between, two of one slot would go different ways.
+pub(in crate::server) struct Groups<'s> {
+    system: &'s Route,
+    routes: Arc<Vec<Arc<Route>>>,
+    places: Vec<usize>,
+    /// For each place, how many of the routes begin at its slot or before.
+    shards: Vec<usize>,
+}
+
+impl Groups<'_> {
+    /// Each shard with its places, which keep their order.
+    pub fn iter(&self) -> impl Iterator<Item = (&Route, &[usize])> + Send {
+        let mut rest = &self.places[..];
+        self.shards.chunk_by(usize::eq).map(move |same| {
+            let places;
+            (places, rest) = rest.split_at(same.len());
+            (same[0].checked_sub(1).map_or(self.system, |at| &self.routes[at]), places)
+        })
+    }
 }
 
 impl Shards {
@@ -57,12 +79,13 @@ impl Shards {
 
     /// A reply for each item.
     pub(in crate::server) async fn dispatch(&self, way: Way<'_>, items: &[Item]) -> Vec<Reply> {
-        let mut replies = Vec::with_capacity(items.len());
+        let mut replies = Vec::new();
         while let [first, ..] = &items[replies.len()..] {
             let (done, rest) = (replies.len(), &items[replies.len()..]);
             let slots = self.together(rest.iter().map_while(placement::one_slot));
             match slots.is_empty() {
                 true => replies.push(Box::pin(self.to_several(way, first)).await),
+                false if done == 0 => replies = self.by_slot(way, rest, &slots).await,
                 false => replies.extend(self.by_slot(way, rest, &slots).await),
             }
             // It will be sent again, and the others must not overtake it.
@@ -93,35 +116,54 @@ impl Shards {
             (vec![Reply::Null; slots.len()], Vec::from_iter(0..slots.len()));
         while !open.is_empty() {
             let groups = self.group(open.drain(..), |at| slots[at]);
-            let sent = groups.iter().map(|(route, places)| {
-                self.send(way, route, places.iter().map(|at| &items[*at]).collect())
-            });
-            for ((_, places), answers) in groups.iter().zip(join_all(sent).await) {
-                for (at, reply) in places.iter().zip(answers) {
-                    open.extend(self.is_sent_on(&reply).then_some(*at));
-                    replies[*at] = reply;
+            let answers = match way {
+                Way::Log(trace) => self.submit(&groups, items, trace).await,
+                Way::Read(..) => {
+                    let sent = join_all(groups.iter().map(|(route, places)| {
+                        self.send(way, route, places.iter().map(|at| &items[*at]).collect())
+                    }));
+                    sent.await.into_iter().flatten().collect()
                 }
+            };
+            for (at, reply) in groups.places.into_iter().zip(answers) {
+                open.extend(self.is_sent_on(&reply).then_some(at));
+                replies[at] = reply;
             }
         }
         replies
     }
 
-    /// Places by the shards of their slots, in their order.
+    /// Sorts places by the shards of their slots.
     pub(in crate::server) fn group(
         &self,
         places: impl Iterator<Item = usize>,
         slot_at: impl Fn(usize) -> u16,
-    ) -> Vec<(Arc<Route>, Vec<usize>)> {
-        // All by one map: with a split in between, two of one slot would go different ways.
-        let routes = self.routes.load();
+    ) -> Groups<'_> {
+        let routes = self.routes();
         let after = |slot| routes.partition_point(|route| route.first() <= slot);
-        let mut places = Vec::from_iter(places.map(|at| (after(slot_at(at)), at)));
-        places.sort_by_key(|(after, _)| *after);
-        let group = |places: &[(usize, usize)]| {
-            let route = places[0].0.checked_sub(1).map_or(&self.system_route, |at| &routes[at]);
-            (Arc::clone(route), places.iter().map(|(_, at)| *at).collect())
-        };
-        places.chunk_by(|one, other| one.0 == other.0).map(group).collect()
+        let mut sorted = Vec::from_iter(places.map(|at| (after(slot_at(at)), at)));
+        sorted.sort_by_key(|(after, _)| *after);
+        let (shards, places) = sorted.into_iter().unzip();
+        Groups { system: &self.system_route, routes, places, shards }
+    }
+
+    /// Hands each shard its writes. The replies are in the order of the groups.
+    fn submit(
+        &self,
+        groups: &Groups<'_>,
+        items: &[Item],
+        trace: Option<&Parent>,
+    ) -> impl Future<Output = Vec<Reply>> + use<> {
+        let (mut awaited, replies) = Awaited::new(groups.places.len());
+        match self.system.serves() {
+            Ok(()) => groups.iter().for_each(|(route, places)| {
+                route.count(places.len());
+                let part = awaited.split_to(places.len());
+                route.router.submit(places.iter().map(|at| &items[*at]), part, trace);
+            }),
+            Err(error) => awaited.fail(&error),
+        }
+        replies
     }
 
     async fn send(&self, way: Way<'_>, route: &Route, items: Vec<&Item>) -> Vec<Reply> {
@@ -130,8 +172,9 @@ impl Shards {
             self.system.serves()?;
             match way {
                 Way::Log(trace) => {
-                    let answer = route.router.submit(items.iter().copied(), trace)?;
-                    answer.await.map_err(|_| crate::router::uncertain())
+                    let (awaited, replies) = Awaited::new(items.len());
+                    route.router.submit(items.iter().copied(), awaited, trace);
+                    Ok(replies.await)
                 }
                 Way::Read(server, level) => {
                     Box::pin(remote::read(server, self, route, &items, level)).await
@@ -163,10 +206,9 @@ impl Shards {
             (Vec::from_iter(0..keys.len()), Vec::new(), Vec::new());
         while !open.is_empty() {
             let groups = self.group(open.drain(..), |at| slot_of(&keys[at][0]));
-            let sent = groups.iter().map(async |(route, places)| {
-                self.send(way, route, vec![&part(places)]).await.swap_remove(0)
-            });
-            for ((_, places), reply) in groups.iter().zip(join_all(sent).await) {
+            let parts = Vec::from_iter(groups.iter().map(|(route, places)| (route, part(places))));
+            let sent = join_all(parts.iter().map(|(route, it)| self.send(way, route, vec![it])));
+            for (reply, (_, places)) in sent.await.into_iter().flatten().zip(groups.iter()) {
                 if self.is_sent_on(&reply) {
                     open.extend(places);
                 } else {
