@@ -101,9 +101,9 @@ impl Core {
 }
 
 impl Store {
-    /// Whether rows had to come from files lately, so that the next ones will, too.
+    /// Whether rows had to come from files lately, so that the next ones will, too; or those have to be opened first.
     pub fn reads_files(&self) -> bool {
-        self.core.readers_wanted() > 1
+        self.core.readers_wanted() > 1 || self.is_suspended()
     }
 }
 

@@ -22,7 +22,7 @@ impl Checkpointer {
     /// [`Store::applied_in`] tells which. If it [lacks room](crate::Error::lacks_room), the store is unharmed.
     pub fn run(&self, dir: &Path) -> Result<()> {
         self.core.with_room(|| self.core.rocks.flush())?;
-        self.core.rocks.checkpoint(dir)
+        self.core.rocks.writable()?.checkpoint(dir)
     }
 }
 

@@ -56,7 +56,7 @@ impl Deleted {
             let deleted = deleted.load(Ordering::Relaxed);
             let others = || match column {
                 Column::Meta => keys,
-                _ => core.rocks.row_count(*column),
+                _ => core.rocks.figure(|it| it.row_count(*column)).unwrap_or(u64::MAX),
             };
             deleted >= *min && deleted >= others() / 2
         };
@@ -74,7 +74,7 @@ pub(crate) fn collect_all(core: &Core, is_stopping: impl Fn() -> bool) -> Result
 fn collect(core: &Core, columns: &[Column], is_stopping: impl Fn() -> bool) -> Result<()> {
     expose_garbage(core, &is_stopping)?;
     core.deleted.clear(columns);
-    compact(core, columns, core.rocks.parts(FIRST_BYTES, PART_BYTES), is_stopping)
+    compact(core, columns, core.rocks.readable()?.parts(FIRST_BYTES, PART_BYTES), is_stopping)
 }
 
 /// The same for the slots that were given away. Their rows are deleted already, unless those were all slots.
@@ -90,12 +90,13 @@ fn collect_foreign(core: &Core, is_stopping: impl Fn() -> bool) -> Result<()> {
         std::thread::sleep(PAUSE);
     }
     if own.is_empty() {
-        core.with_room(|| COLUMNS.into_iter().try_for_each(|it| core.rocks.clear(it)))?;
+        core.with_room(|| COLUMNS.into_iter().try_for_each(|it| core.rocks.writable()?.clear(it)))?;
         core.flush()?;
     }
     core.deleted.clear(&COLUMNS);
     let sides = [0..own.start.div_ceil(256) as u8, (own.end / 256) as u8..FIRST_BYTES.end];
-    let parts = sides.into_iter().flat_map(|side| core.rocks.parts(side, FOREIGN_PART_BYTES));
+    let rocks = core.rocks.readable()?;
+    let parts = sides.into_iter().flat_map(|side| rocks.parts(side, FOREIGN_PART_BYTES));
     compact(core, &COLUMNS, parts, is_stopping)
 }
 
@@ -115,7 +116,7 @@ fn compact(
             if core.collections_wait.load(Ordering::Relaxed) {
                 continue;
             }
-            if columns.iter().all(|column| core.rocks.compact(*column, &part)) {
+            if compact_part(core, columns, &part)? {
                 break;
             }
             tracing::warn!("a compaction has failed, and will be tried again");
@@ -124,6 +125,14 @@ fn compact(
         }
     }
     Ok(())
+}
+
+/// Returns whether that has succeeded.
+fn compact_part(core: &Core, columns: &[Column], part: &Range<u8>) -> Result<bool> {
+    match core.rocks.writable() {
+        Err(error) if error.lacks_room() => Ok(false),
+        rocks => rocks.map(|rocks| columns.iter().all(|column| rocks.compact(*column, part))),
+    }
 }
 
 /// Waits until a compaction fits on the disk, and at least so long. More may have been deleted by then.

@@ -34,13 +34,14 @@ use crate::layout::BACKLOG_TAG;
 use crate::options::{Open, Options, Shared};
 use crate::overlay::Overlay;
 use crate::polite::Turns;
-use crate::rocks::{Looked, Rocks};
+use crate::rocks::Looked;
 use crate::root::Root;
 use crate::row::{Column, Row, hash};
 use crate::scan::Cursors;
 use crate::slot::SLOTS;
 use crate::snapshot::Held;
 use crate::steps::Steps;
+use crate::suspend::LazyRocks;
 use crate::table::Dirty;
 use crate::usage::UsageTable;
 
@@ -105,7 +106,7 @@ impl Counters {
 /// Everything a store consists of but its thread.
 pub(crate) struct Core {
     pub id: u32,
-    pub rocks: Rocks,
+    pub rocks: LazyRocks,
     pub cache: Arc<Cache>,
     pub usage: Arc<UsageTable>,
     pub blocks: rocksdb::Cache,
@@ -156,9 +157,9 @@ pub(crate) struct Core {
 
 impl Core {
     /// A store in the state that RocksDB holds.
-    pub fn new(rocks: Rocks, options: Options, shared: &Shared) -> Result<Self> {
+    pub fn new(rocks: LazyRocks, options: Options, shared: &Shared) -> Result<Self> {
         let mut published = Published::default();
-        if let Some(value) = rocks.get(Column::System, crate::layout::ROOT_KEY)? {
+        if let Some(value) = rocks.readable()?.get(Column::System, crate::layout::ROOT_KEY)? {
             (published.root, published.applied) = Root::decode(&value)?;
         }
         let (filter_budget, root) = (shared.budget().filter, &published.root);
@@ -166,7 +167,7 @@ impl Core {
         rocks.drop_dead_spaces(&[])?;
         Ok(Self {
             id: shared.next_store(),
-            dead_values: DeadValues::left_in(&rocks)?,
+            dead_values: DeadValues::left_in(&*rocks.readable()?)?,
             rocks,
             cache: shared.rows.clone(),
             usage: shared.usage.clone(),
@@ -238,13 +239,14 @@ impl Core {
     pub fn stored(&self, column: Column, key: &[u8], steps: &Steps) -> Result<Option<Row>> {
         Counters::add(&self.counters.rocks_reads, 1);
         if steps.spares_files() {
-            return match self.rocks.look_for(column, key)? {
+            let Some(rocks) = self.rocks.if_open() else { return steps.leave(column, key) };
+            return match rocks.look_for(column, key)? {
                 Looked::Found(value) => Ok(value.map(|value| Row::of(key, &value))),
                 Looked::InFile => steps.leave(column, key),
             };
         }
-        let begun = Instant::now();
-        let row = self.rocks.get(column, key)?.map(|value| Row::of(key, &value));
+        let (rocks, begun) = (self.rocks.readable()?, Instant::now());
+        let row = rocks.get(column, key)?.map(|value| Row::of(key, &value));
         let took = begun.elapsed();
         self.read_time.note(took);
         steps.spend_here(took.as_nanos() as u64)?;

@@ -91,17 +91,17 @@ impl Core {
     /// Deletes the rows of a home, unless it `must_stop`; in the end, that which says that it is dead. In one
     /// pass: whoever begins again has to go by all that were deleted.
     fn delete_rows(&self, home: &Home, must_stop: impl Fn() -> bool) -> Result<()> {
-        let prefix = home.bytes();
+        let (rocks, prefix) = (self.rocks.writable()?, home.bytes());
         let until = end_of(&prefix);
-        let (snapshot, mut batch) = (self.rocks.snapshot(), WriteBatch::default());
+        let (snapshot, mut batch) = (rocks.snapshot(), WriteBatch::default());
         for column in [Column::Chunks, Column::Pages] {
-            let mut rows = self.rocks.rows_in(&snapshot, column, &prefix, until.as_deref());
+            let mut rows = rocks.rows_in(&snapshot, column, &prefix, until.as_deref());
             while let Some(key) = rows.key() {
-                batch.delete_cf(self.rocks.family(column), key);
+                batch.delete_cf(rocks.family(column), key);
                 self.deleted.add(column, 1);
                 self.settle(column, hash(key), &Row::absent(key));
                 if batch.len() == ROWS_AT_ONCE {
-                    self.rocks.write(std::mem::take(&mut batch))?;
+                    rocks.write(std::mem::take(&mut batch))?;
                     if must_stop() {
                         return Ok(());
                     }
@@ -110,16 +110,16 @@ impl Core {
             }
             rows.status()?;
         }
-        self.finish_deletion(home, batch)
+        self.finish_deletion(&rocks, home, batch)
     }
 
     /// Writes the last deletions of a home.
-    fn finish_deletion(&self, home: &Home, mut batch: WriteBatch) -> Result<()> {
+    fn finish_deletion(&self, rocks: &Rocks, home: &Home, mut batch: WriteBatch) -> Result<()> {
         let DeadValues { pending, freed, finishing } = &self.dead_values;
         let _alone = finishing.lock();
-        if self.rocks.get(Column::System, &home.death())?.is_some() {
-            batch.delete_cf(self.rocks.family(Column::System), home.death());
-            self.rocks.write(batch)?;
+        if rocks.get(Column::System, &home.death())?.is_some() {
+            batch.delete_cf(rocks.family(Column::System), home.death());
+            rocks.write(batch)?;
             freed.fetch_add(1, Relaxed);
             pending.fetch_sub(1, Relaxed);
         }
@@ -128,8 +128,8 @@ impl Core {
 
     /// Some of the homes that are dead and not yet empty.
     fn dead_homes(&self) -> Result<Vec<Home>> {
-        let until = end_of(&[DEAD_TAG]);
-        let mut rows = self.rocks.rows(Column::System, &[DEAD_TAG], until.as_deref());
+        let (rocks, until) = (self.rocks.readable()?, end_of(&[DEAD_TAG]));
+        let mut rows = rocks.rows(Column::System, &[DEAD_TAG], until.as_deref());
         let mut homes = Vec::new();
         while let Some(key) = rows.key().filter(|_| homes.len() < HOMES_AT_ONCE) {
             homes.push(home_in(key)?);

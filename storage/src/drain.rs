@@ -23,6 +23,7 @@ use crate::error::{Fault, Result};
 use crate::layout::{ROOT_KEY, space_in};
 use crate::options::Options;
 use crate::prefetch::ROW_BYTES;
+use crate::rocks::Rocks;
 use crate::row::{Column, Row};
 use crate::table::{Dirty, PARTS, Table};
 
@@ -217,7 +218,7 @@ impl Core {
 
     fn drain_locked(&self, spare: &mut MutexGuard<'_, Dirty>) -> Result<()> {
         let Some(frozen) = self.freeze(spare) else { return Ok(()) };
-        self.with_room(|| self.rocks.write(self.batch(&frozen)))?;
+        self.with_room(|| self.rocks.writable().and_then(|it| it.write(self.batch(&it, &frozen))))?;
         Counters::add(&self.counters.drained_rows, frozen.dirty.rows as u64);
         self.settle_all(&frozen);
         if self.dead_keys.load(Ordering::Relaxed) > 0 {
@@ -267,15 +268,15 @@ impl Core {
     }
 
     /// All of the frozen rows, in order, and the root row that belongs to them.
-    fn batch(&self, frozen: &Frozen) -> WriteBatch {
+    fn batch(&self, rocks: &Rocks, frozen: &Frozen) -> WriteBatch {
         let Frozen { dirty, root, applied } = frozen;
         let mut batch = WriteBatch::with_capacity_bytes(dirty.bytes);
         for column in Column::ALL {
-            self.put_table(&mut batch, column, dirty.table(column), |row| {
+            self.put_table(&mut batch, rocks, column, dirty.table(column), |row| {
                 self.is_live(frozen, column, row)
             });
         }
-        let system = self.rocks.family(Column::System);
+        let system = rocks.family(Column::System);
         for row in &dirty.expiry {
             if row.is_present() {
                 batch.put_cf(system, row.key(), b"");
@@ -300,11 +301,12 @@ impl Core {
     fn put_table(
         &self,
         batch: &mut WriteBatch,
+        rocks: &Rocks,
         column: Column,
         table: &Table,
         is_live: impl Fn(&Row) -> bool,
     ) {
-        let family = self.rocks.family(column);
+        let family = rocks.family(column);
         let mut rows = Vec::new();
         for part in 0..PARTS {
             rows.clear();

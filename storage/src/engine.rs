@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::rocks::Rocks;
 use crate::row::Column;
 use crate::store::Store;
 
@@ -16,7 +17,7 @@ pub struct Level {
     pub bytes: u64,
 }
 
-/// How RocksDB is doing. Counts are those since the store was opened.
+/// How RocksDB is doing. Counts are those since it was last opened.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct EngineStats {
     /// From the level that flushes write to.
@@ -75,10 +76,16 @@ impl Store {
     /// Figures about its RocksDB.
     pub fn engine_stats(&self) -> EngineStats {
         let rocks = &self.core.rocks;
+        rocks.figure(EngineStats::of).unwrap_or_else(|| rocks.left.load().engine.clone())
+    }
+}
+
+impl EngineStats {
+    pub(crate) fn of(rocks: &Rocks) -> Self {
         // Every family tells these of the whole database.
         let common = |name| rocks.estimate(Column::System, name);
         let reports = rocks.texts("rocksdb.cfstats-no-file-histogram");
-        let mut stats = EngineStats {
+        let mut stats = Self {
             write_amplification: write_amplification(&reports),
             pending_compaction_bytes: rocks.property("rocksdb.estimate-pending-compaction-bytes"),
             running_compactions: common("rocksdb.num-running-compactions"),
@@ -90,7 +97,7 @@ impl Store {
             reader_bytes: rocks.property("rocksdb.estimate-table-readers-mem"),
             pinned_bytes: common("rocksdb.block-cache-pinned-usage"),
             snapshots: common("rocksdb.num-snapshots"),
-            ..EngineStats::default()
+            ..Self::default()
         };
         for (level, bytes) in rocks.files() {
             let level = &mut stats.levels[level.min(LEVELS - 1)];

@@ -2,7 +2,7 @@
 //!
 //! [`Error::WrongType`], [`Error::TooLong`] and [`Error::TooMuch`] answer a client and change nothing.
 //! Everything else is a reason for this node to stop: a replica that goes on after a fault may differ
-//! from the others. Only making or opening a checkpoint may be tried again, if it [lacks room](Error::lacks_room).
+//! from the others. Only making a checkpoint or opening a database may be tried again, if it [lacks room](Error::lacks_room).
 
 /// Result of everything in this crate.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -43,7 +43,7 @@ impl Error {
         // The binding has nothing but the text. This part of it is RocksDB's own, not the system's.
         const NO_SPACE: &str = "IO error: No space left on device";
         let Self::Fault(fault) = self else { return false };
-        matches!(&**fault, Fault::RocksDb(error) if error.as_ref().starts_with(NO_SPACE))
+        matches!(&**fault, Fault::RocksDb(error) if error.as_ref().contains(NO_SPACE))
     }
 }
 

@@ -83,16 +83,16 @@ impl Core {
     fn find_next_deadline(&self) -> Result<Option<Millis>> {
         let from = index_key(self.expiry_floor.load(Ordering::Relaxed));
         let until = end_of(&[EXPIRY_TAG]);
-        let rows = || self.rocks.rows(Column::System, from.bytes(), until.as_deref());
         // Read before, so that nobody has to wait for a file while the state is locked.
-        rows().status()?;
+        self.rocks.readable()?.rows(Column::System, from.bytes(), until.as_deref()).status()?;
         let published = self.read();
         let dirty = published.layers().filter_map(|dirty| {
             let first = dirty.expiry.iter().find(|row| row.is_present())?;
             Some(parse_expiry(first.key()).map(|(deadline, _)| deadline))
         });
         let dirty = dirty.collect::<Result<Vec<_>>>()?.into_iter().min();
-        let mut stored = rows();
+        let rocks = self.rocks.readable()?;
+        let mut stored = rocks.rows(Column::System, from.bytes(), until.as_deref());
         while let Some(key) = stored.key() {
             let is_hidden = published.layers().any(|dirty| dirty.expiry.contains(key));
             if !is_hidden {

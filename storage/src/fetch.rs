@@ -50,7 +50,8 @@ impl Core {
     fn fetch(&self, column: Column, keys: &[&[u8]]) -> Result<()> {
         let drains = self.read().drains;
         Counters::add(&self.counters.rocks_reads, keys.len() as u64);
-        for (key, value) in keys.iter().zip(self.rocks.get_all(column, keys)) {
+        let rocks = self.rocks.readable()?;
+        for (key, value) in keys.iter().zip(rocks.get_all(column, keys)) {
             if let Some(value) = value?.filter(|value| value.len() <= CACHED_BYTES_MAX) {
                 self.cache_if_current(column, &Row::of(key, &value), drains);
             }

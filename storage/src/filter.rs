@@ -91,7 +91,7 @@ impl Core {
     }
 
     fn is_worth_learning(&self) -> bool {
-        self.rocks.live_bytes(Column::Meta) <= READ_BYTES_MAX
+        self.rocks.figure(|it| it.live_bytes(Column::Meta) <= READ_BYTES_MAX).unwrap_or(false)
     }
 
     /// Goes on learning keys for a while, unless it `must_stop`. `next` is the first row that is not learnt yet.
@@ -126,8 +126,9 @@ impl Core {
     }
 
     fn learn_some_keys(&self, next: &mut Vec<u8>) -> Result<()> {
-        let snapshot = self.rocks.snapshot();
-        let mut rows = self.rocks.rows_in(&snapshot, Column::Meta, next, None);
+        let rocks = self.rocks.readable()?;
+        let snapshot = rocks.snapshot();
+        let mut rows = rocks.rows_in(&snapshot, Column::Meta, next, None);
         let root = self.read().root.clone();
         let (mut hashes, mut passed) = (Vec::with_capacity(KEYS_AT_ONCE), 0);
         while let Some(key) = rows.key().filter(|_| passed < KEYS_AT_ONCE) {

@@ -66,6 +66,7 @@ mod stats;
 mod steps;
 mod store;
 mod strings;
+mod suspend;
 mod table;
 mod touched;
 mod txn;

@@ -10,9 +10,8 @@
 //! * Any error of RocksDB is a fault, but for a disk that has run out: see `room`.
 
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::ArcSwap;
 use rocksdb::checkpoint::Checkpoint;
@@ -29,7 +28,6 @@ use crate::error::{Error, Result, damaged};
 use crate::garbage::{DeadSpaces, DropDeadSpaces};
 use crate::layout::{FORMAT, FORMAT_KEY, ROOT_KEY};
 use crate::options::{OPEN_FILES_MAX, Options, Shared};
-use crate::root::Root;
 use crate::row::Column;
 
 /// RocksDB's own column family, which has to exist; it stays empty.
@@ -68,24 +66,15 @@ pub(crate) struct Rocks {
     /// Of what is in memory.
     looks: ReadOptions,
     writes: WriteOptions,
-    dead: Arc<ArcSwap<DeadSpaces>>,
-    // Dropped after the database, which writes to its files when it is closed.
-    remains: Remains,
+    pub access: Access,
 }
 
-/// The files of a database.
-struct Remains {
-    dir: PathBuf,
-    unwanted: AtomicBool,
-}
-
-impl Drop for Remains {
-    fn drop(&mut self) {
-        if self.unwanted.load(Ordering::Relaxed) {
-            // What cannot be removed is there for the next start to try.
-            let _ = std::fs::remove_dir_all(&self.dir);
-        }
-    }
+/// What a database is opened for. Each includes those before it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Access {
+    Read,
+    Write,
+    Create,
 }
 
 /// What a look into memory has told.
@@ -100,29 +89,34 @@ pub(crate) enum Looked<'a> {
 pub(crate) type Snapshot<'a> = SnapshotWithThreadMode<'a, DB>;
 
 impl Rocks {
-    /// Opens a database, or creates it. A directory of another format is left as it is.
-    pub fn open(dir: &Path, options: &Options, shared: &Shared) -> Result<Self> {
+    /// Opens a database whose compactions drop what is `dead`. A directory of another format is left as it is.
+    pub fn open(
+        dir: &Path,
+        access: Access,
+        options: &Options,
+        shared: &Shared,
+        dead: &Arc<ArcSwap<DeadSpaces>>,
+    ) -> Result<Self> {
         if options.background {
             provide_threads()?;
         }
-        let dead = Arc::new(ArcSwap::from_pointee(DeadSpaces::default()));
         let families = FAMILIES
-            .map(|name| ColumnFamilyDescriptor::new(name, family(name, options, shared, &dead)));
-        let db = DB::open_cf_descriptors(&database(options, shared), dir, families)
-            .map_err(|error| other_format(dir).unwrap_or_else(|| error.into()))?;
+            .map(|name| ColumnFamilyDescriptor::new(name, family(name, options, shared, dead)));
+        let database = database(access, options, shared);
+        let db = match access {
+            Access::Read => DB::open_cf_descriptors_read_only(&database, dir, families, false)?,
+            Access::Write => DB::open_cf_descriptors(&database, dir, families)
+                .inspect_err(|_| remove_empty_logs(dir))?,
+            Access::Create => DB::open_cf_descriptors(&database, dir, families)
+                .map_err(|error| other_format(dir).unwrap_or_else(|| error.into()))?,
+        };
         let mut writes = WriteOptions::default();
         writes.disable_wal(true);
         writes.set_memtable_insert_hint_per_batch(true);
-        let remains = Remains { dir: dir.to_owned(), unwanted: AtomicBool::new(false) };
         let (reads, looks) = (ReadOptions::default(), reads_of_memory());
-        let rocks = Self { db, reads, looks, writes, dead, remains };
+        let rocks = Self { db, reads, looks, writes, access };
         rocks.check_format()?;
         Ok(rocks)
-    }
-
-    /// Removes its files when it is closed.
-    pub fn discard(&self) {
-        self.remains.unwanted.store(true, Ordering::Relaxed);
     }
 
     /// Reads the root row of a directory that nobody has open, and changes nothing in it.
@@ -249,15 +243,15 @@ impl Rocks {
         Ok(Checkpoint::new(&self.db)?.create_checkpoint(dir)?)
     }
 
-    /// Lets compactions drop the rows of spaces that are dead for good: dead in the root row that
-    /// would survive a crash. An entry before the flush of the database may have to be applied
-    /// again, and then has to find them.
-    /// Compactions do not spare what snapshots see: `held` are spaces that are still read.
-    pub fn drop_dead_spaces(&self, held: &[u32]) -> Result<()> {
-        if let Some(root) = self.persisted_root()? {
-            self.dead.store(Arc::new(DeadSpaces::of(&Root::decode(&root)?.0, held)));
-        }
-        Ok(())
+    /// A number that grows with each write.
+    pub fn writes(&self) -> u64 {
+        self.db.latest_sequence_number()
+    }
+
+    /// Whether a compaction runs or is due.
+    pub fn has_work(&self) -> bool {
+        let signs = ["rocksdb.compaction-pending", "rocksdb.num-running-compactions"];
+        self.access > Access::Read && signs.iter().any(|name| self.property(name) > 0)
     }
 
     /// Cuts rows of users, by their first byte, into parts of about so many bytes. Those should be several files: a file is
@@ -330,6 +324,11 @@ impl Rocks {
             [0]
     }
 
+    /// Bytes of all table files.
+    pub fn file_bytes(&self) -> u64 {
+        self.property("rocksdb.total-sst-files-size")
+    }
+
     /// Bytes of the current files of the columns that users fill.
     pub fn user_file_bytes(&self) -> u64 {
         let of = |column| self.estimate(column, "rocksdb.live-sst-files-size");
@@ -376,6 +375,14 @@ fn other_format(dir: &Path) -> Option<Error> {
     check(found.as_deref()).err()
 }
 
+/// Each attempt to open a database leaves one, and on a full disk there are many.
+fn remove_empty_logs(dir: &Path) {
+    let files = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|file| file.path());
+    let logs = files.filter(|file| file.extension().is_some_and(|it| it == "log"));
+    let empty = logs.filter(|log| log.metadata().is_ok_and(|it| it.len() == 0));
+    empty.for_each(|log| _ = std::fs::remove_file(log));
+}
+
 /// Whoever looks into memory reads no file.
 fn reads_of_memory() -> ReadOptions {
     let mut looks = ReadOptions::default();
@@ -410,16 +417,20 @@ fn quiet() -> rocksdb::Options {
     options
 }
 
-fn database(options: &Options, shared: &Shared) -> rocksdb::Options {
+fn database(access: Access, options: &Options, shared: &Shared) -> rocksdb::Options {
     let mut db = quiet();
-    db.create_if_missing(true);
-    db.create_missing_column_families(true);
+    db.create_if_missing(access == Access::Create);
+    db.create_missing_column_families(access == Access::Create);
     db.set_atomic_flush(true);
     db.set_paranoid_checks(true);
     db.set_write_buffer_manager(&shared.memtables);
     db.set_max_background_jobs(2);
     db.set_bytes_per_sync(1 << 20);
-    db.set_max_open_files(OPEN_FILES_MAX as i32);
+    // A reader opens all files at once, for a writer that comes later may remove them.
+    db.set_max_open_files(if access == Access::Read { -1 } else { OPEN_FILES_MAX as i32 });
+    if access != Access::Create {
+        db.set_max_file_opening_threads(1);
+    }
     // Each part of that cache takes memory, in each of many stores.
     db.set_table_cache_num_shard_bits(3);
     db.set_stats_dump_period_sec(0);

@@ -41,7 +41,7 @@ impl Core {
             std::thread::sleep(PAUSE);
             // It tells whether writes are taken. And only a flush with something in it makes RocksDB get over a
             // compaction that would still not fit.
-            done = self.rocks.write_format().and_then(|()| work());
+            done = self.rocks.writable().and_then(|it| it.write_format()).and_then(|()| work());
         }
         self.awaiting_room.fetch_sub(1, Ordering::Relaxed);
         done

@@ -22,6 +22,7 @@ use crate::error::Result;
 use crate::header::Entry;
 use crate::layout::{RowKey, slot_in, space_in};
 use crate::polite::Polite;
+use crate::rocks::Rocks;
 use crate::root::{Reader, Root, Space};
 use crate::row::Column;
 use crate::slot::SLOTS;
@@ -225,7 +226,7 @@ impl Core {
 
     /// Whether files have much of these slots, as after a stop between a deletion and its collection.
     fn has_remains_of(&self, slots: &Range<u16>) -> bool {
-        self.file_bytes_in(Column::Meta, slots) >= REMAINS_BYTES_MIN
+        self.rocks.figure(|it| file_bytes_in(it, Column::Meta, slots)) >= Some(REMAINS_BYTES_MIN)
     }
 
     /// Bytes of the files that users fill, without foreign rows. While there are such, it is an estimate.
@@ -234,12 +235,8 @@ impl Core {
             return self.rocks.user_file_bytes();
         }
         let own = self.read().root.slots();
-        COLUMNS.into_iter().map(|column| self.file_bytes_in(column, &own)).sum()
-    }
-
-    fn file_bytes_in(&self, column: Column, slots: &Range<u16>) -> u64 {
-        let [from, until] = [slots.start, slots.end].map(|slot| RowKey::slot(slot, 0));
-        self.rocks.file_bytes_between(column, from.bytes(), until.bytes())
+        let of = |it: &Rocks| COLUMNS.iter().map(|column| file_bytes_in(it, *column, &own)).sum();
+        self.rocks.figure(of).unwrap_or_else(|| self.rocks.user_file_bytes())
     }
 
     /// Deletes the first keys of some slots. Large values are buried: their rows may lie
@@ -254,11 +251,11 @@ impl Core {
         let [from, until] = [slots.start, slots.end].map(|slot| RowKey::slot(slot, 0));
         let mut rows = rows_of(snapshot, slots);
         let (mut batch, mut polite) = (WriteBatch::default(), Polite::default());
-        let begun = Instant::now();
+        let (rocks, begun) = (self.rocks.writable()?, Instant::now());
         while let Some((key, value)) = rows.item() {
             let home = Entry::decode(value)?.body.home();
             if let Some(home) = home.filter(|_| !snapshot.published.root.is_dead(space_in(key))) {
-                batch.put_cf(self.rocks.family(Column::System), home.death(), b"");
+                batch.put_cf(rocks.family(Column::System), home.death(), b"");
             }
             let has_yielded = polite.pass(value);
             rows.next();
@@ -268,13 +265,18 @@ impl Core {
         }
         rows.status()?;
         let (buried, end) = (batch.len() as u64, rows.key().unwrap_or(until.bytes()));
-        batch.delete_range_cf(self.rocks.family(Column::Meta), from.bytes(), end);
+        batch.delete_range_cf(rocks.family(Column::Meta), from.bytes(), end);
         let _alone = self.dead_values.finishing.lock();
-        self.rocks.write(batch)?;
+        rocks.write(batch)?;
         Counters::add(&self.dead_values.pending, buried);
         Counters::add(&self.foreign_to_collect, 1);
         Ok(())
     }
+}
+
+fn file_bytes_in(rocks: &Rocks, column: Column, slots: &Range<u16>) -> u64 {
+    let [from, until] = [slots.start, slots.end].map(|slot| RowKey::slot(slot, 0));
+    rocks.file_bytes_between(column, from.bytes(), until.bytes())
 }
 
 /// Whether a row of `meta` is of a slot that a state does not serve.

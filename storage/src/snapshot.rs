@@ -9,22 +9,37 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use rocksdb::DBRawIterator;
+use rocksdb::{DBPinnableSlice, DBRawIterator};
 
 use crate::Millis;
 use crate::core::{Core, Published};
 use crate::error::Result;
 use crate::layout::ROOT_KEY;
-use crate::rocks;
+use crate::rocks::{Rocks, Snapshot as RocksSnapshot};
 use crate::root::Root;
 use crate::row::{Column, Row};
 use crate::store::Store;
 use crate::view::View;
 
+self_cell::self_cell!(
+    /// A snapshot of RocksDB, which it keeps open.
+    struct Stored {
+        owner: Arc<Rocks>,
+        #[covariant]
+        dependent: RocksSnapshot,
+    }
+);
+
+impl Stored {
+    fn get(&self, column: Column, key: &[u8]) -> Result<Option<DBPinnableSlice<'_>>> {
+        self.borrow_owner().get_in(self.borrow_dependent(), column, key)
+    }
+}
+
 /// One state, which stays as it is.
 pub struct Snapshot<'s> {
     pub(crate) core: &'s Core,
-    rocks: rocks::Snapshot<'s>,
+    rocks: Stored,
     /// Without dirty rows.
     pub(crate) published: Published,
     spaces: Arc<[u32]>,
@@ -42,8 +57,8 @@ impl<'s> Snapshot<'s> {
     pub(crate) fn new(core: &'s Core) -> Result<Self> {
         // Locked, so that no space dies unseen between the snapshot and its being noted.
         let mut held = core.held.0.lock();
-        let rocks = core.rocks.snapshot();
-        let value = core.rocks.get_in(&rocks, Column::System, ROOT_KEY)?;
+        let rocks = Stored::new(core.rocks.readable()?, |rocks| rocks.snapshot());
+        let value = rocks.get(Column::System, ROOT_KEY)?;
         let (root, applied) = value.map_or(Ok(Default::default()), |value| Root::decode(&value))?;
         let spaces: Arc<[u32]> = root.spaces.iter().map(|(_, space)| space.id).collect();
         held.push(Arc::clone(&spaces));
@@ -58,7 +73,7 @@ impl<'s> Snapshot<'s> {
 
     /// The row under a key.
     pub(crate) fn row(&self, column: Column, key: &[u8]) -> Result<Option<Row>> {
-        let value = self.core.rocks.get_in(&self.rocks, column, key)?;
+        let value = self.rocks.get(column, key)?;
         Ok(value.map(|value| Row::of(key, &value)))
     }
 
@@ -69,7 +84,7 @@ impl<'s> Snapshot<'s> {
         from: &[u8],
         until: Option<&[u8]>,
     ) -> DBRawIterator<'_> {
-        self.core.rocks.rows_in(&self.rocks, column, from, until)
+        self.rocks.borrow_owner().rows_in(self.rocks.borrow_dependent(), column, from, until)
     }
 }
 

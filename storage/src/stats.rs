@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use crate::Millis;
 use crate::cache::CacheStats;
 use crate::header::Kind;
+use crate::rocks::Rocks;
 use crate::store::Store;
 
 /// Keys of a database.
@@ -119,17 +120,19 @@ impl Stats {
 impl Store {
     /// [`Stats::file_bytes`] alone.
     pub fn file_bytes(&self) -> u64 {
-        self.core.rocks.property("rocksdb.total-sst-files-size")
+        let rocks = &self.core.rocks;
+        rocks.figure(Rocks::file_bytes).unwrap_or_else(|| rocks.left.load().file_bytes)
     }
 
     /// Figures about this store.
     pub fn stats(&self) -> Stats {
         let core = &self.core;
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        let memtable_bytes = |rocks: &Rocks| rocks.property("rocksdb.cur-size-all-mem-tables");
         let mut stats = Stats {
             cache: core.cache.stats(),
             block_bytes: core.blocks.get_usage() as u64,
-            memtable_bytes: core.rocks.property("rocksdb.cur-size-all-mem-tables"),
+            memtable_bytes: core.rocks.figure(memtable_bytes).unwrap_or(0),
             file_bytes: self.file_bytes(),
             live_file_bytes: core.own_file_bytes(),
             rocks_reads: count(&core.counters.rocks_reads),

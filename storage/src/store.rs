@@ -15,8 +15,8 @@ use crate::error::Result;
 use crate::expiry::raise_floor;
 use crate::limits::Limits;
 use crate::options::{Options, Shared};
-use crate::rocks::Rocks;
 use crate::stats::Stats;
+use crate::suspend::LazyRocks;
 use crate::touched::Touched;
 use crate::txn::Txn;
 use crate::view::View;
@@ -30,7 +30,7 @@ impl Store {
     /// Opens the store in a directory, or creates one there. The state is that of the last entry
     /// whose effects had reached the disk ([`Store::applied`]).
     pub fn open(dir: &Path, options: &Options, shared: &Shared) -> Result<Arc<Self>> {
-        let rocks = Rocks::open(dir, options, shared)?;
+        let rocks = LazyRocks::open(dir, options, shared)?;
         let core = Arc::new(Core::new(rocks, options.clone(), shared)?);
         core.notify(false);
         core.check()?;
@@ -49,7 +49,7 @@ impl Store {
 
     /// The record with which the store would come back after a crash right now.
     pub fn persisted(&self) -> Result<Option<Bytes>> {
-        let root = self.core.rocks.persisted_root()?;
+        let root = self.core.rocks.readable()?.persisted_root()?;
         Ok(root.map(|root| crate::root::Root::decode(&root)).transpose()?.and_then(|(_, a)| a))
     }
 
@@ -72,6 +72,12 @@ impl Store {
     /// it, a sweep is due.
     pub fn next_deadline(&self) -> Result<Option<Millis>> {
         self.core.next_deadline()
+    }
+
+    /// Whether [`next_deadline`](Self::next_deadline) knows its answer without RocksDB.
+    pub fn knows_next_deadline(&self) -> bool {
+        let commits = self.core.read().commits;
+        self.core.next_deadline.lock().is_some_and(|(after, _)| after == commits)
     }
 
     /// The committed state of a database, for a reader whose clock shows `clock`.

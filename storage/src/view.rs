@@ -10,7 +10,7 @@
 //!   fields of hashes, too.
 
 use std::any::Any;
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -28,6 +28,7 @@ use crate::layout::{Home, RowKey, end_of};
 use crate::limits::Limits;
 use crate::ordered::Ordered;
 use crate::overlay::Overlay;
+use crate::rocks::Rocks;
 use crate::root::{Root, Space};
 use crate::row::{Column, Row, hash};
 use crate::share::is_foreign;
@@ -43,6 +44,8 @@ const SPREAD: u64 = 0x9e37_79b9_7f4a_7c15;
 pub struct View<'a> {
     pub(crate) core: &'a Core,
     source: Source<'a>,
+    /// Kept open for the rows that are gone through.
+    rocks: OnceCell<Arc<Rocks>>,
     db: Cell<u32>,
     space: Cell<Option<u32>>,
     clock: Millis,
@@ -113,6 +116,7 @@ impl<'a> View<'a> {
             core,
             counts_uses: Cell::new(matches!(source, Source::Txn(_))),
             source,
+            rocks: OnceCell::new(),
             db: Cell::new(db),
             space: Cell::default(),
             clock,
@@ -416,10 +420,14 @@ impl<'a> View<'a> {
         from: &[u8],
         until: Option<&[u8]>,
     ) -> Result<Ordered<'_>> {
+        let keep = |rocks| self.rocks.get_or_init(|| rocks);
         let stored = match &self.source {
             Source::Snapshot(snapshot) => snapshot.rows(column, from, until),
-            _ if self.steps().spares_files() => self.core.rocks.rows_in_memory(column, from, until),
-            _ => self.core.rocks.rows(column, from, until),
+            _ if self.steps().spares_files() => match self.core.rocks.if_open() {
+                Some(rocks) => keep(rocks).rows_in_memory(column, from, until),
+                None => return self.steps().leave(column, from),
+            },
+            _ => keep(self.core.rocks.readable()?).rows(column, from, until),
         };
         Ordered::new(self.layers(), stored, self.steps(), column, (from, until))
     }

@@ -160,6 +160,7 @@ enum Event {
     Nothing,
     Drain,
     Flush,
+    Suspend,
     Compact,
     Reopen,
     Crash,
@@ -170,6 +171,7 @@ fn events() -> impl Strategy<Value = Vec<(usize, Event)>> {
         8 => Just(Event::Nothing),
         3 => Just(Event::Drain),
         2 => Just(Event::Flush),
+        2 => Just(Event::Suspend),
         1 => Just(Event::Compact),
         1 => Just(Event::Reopen),
         2 => Just(Event::Crash),
@@ -217,6 +219,7 @@ proptest! {
             match event {
                 Event::Nothing => {}
                 Event::Drain => store.drain().expect("drains"),
+                Event::Suspend => store.suspend().expect("suspends"),
                 Event::Flush => store.flush().expect("flushes"),
                 Event::Compact => store.compact().expect("compacts"),
                 Event::Reopen if life < 20 => {

@@ -22,6 +22,7 @@ pub enum Event {
     Nothing,
     Drain,
     Flush,
+    Suspend,
     Compact,
     /// Clients read.
     Reads,
@@ -41,6 +42,7 @@ pub fn events() -> impl Strategy<Value = Vec<(usize, Event)>> {
         2 => Just(Event::Nothing),
         2 => Just(Event::Drain),
         2 => Just(Event::Flush),
+        2 => Just(Event::Suspend),
         1 => Just(Event::Compact),
         3 => Just(Event::Reads),
         2 => Just(Event::Digest),
@@ -192,6 +194,7 @@ impl Replica {
         match event {
             Event::Nothing => {}
             Event::Drain => self.store().drain().unwrap(),
+            Event::Suspend => self.store().suspend().unwrap(),
             Event::Flush => self.store().flush().unwrap(),
             Event::Compact => self.store().compact().unwrap(),
             Event::Reads => self.read(),

@@ -361,7 +361,8 @@ fn nothing_is_left_of_what_is_deleted() {
         here.store.compact().unwrap();
         let mut count = 0;
         for column in [Column::Chunks, Column::Pages] {
-            let mut rows = here.store.core.rocks.rows(column, b"", None);
+            let rocks = here.store.core.rocks.readable().unwrap();
+            let mut rows = rocks.rows(column, b"", None);
             while rows.valid() {
                 count += 1;
                 rows.next();
