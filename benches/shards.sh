@@ -62,13 +62,13 @@ row_shards-idle() {
   begin=$EPOCHREALTIME
   split_into 256 0
   print_row 'three empty nodes split into 256 shards, s' "$(since "$begin")" – – –
-  # Each takes a snapshot a minute after its start.
-  sleep 75
+  # Each takes a snapshot a minute after its start, and closes its files within another.
+  sleep 140
   print_row 'one of them, idle, with 256 shards and with one, % of a core' "$(busy)" "${one[0]}" – '+ 2'
   print_row 'the same, MiB' "$(memory)" "${one[1]}" – '+ 100'
   # Deletions of nothing, so that no data is left.
   timeout 90 redis-cli -p "$port" -r -1 del $(seq 1000) >/dev/null || true
-  sleep 40
+  sleep 90
   print_row 'the same after 90 s of entries for all, MiB' "$(memory)" – – –
 }
 
@@ -110,6 +110,9 @@ row_shards-failover() {
     print_row "from kill -9 of a leader to a write to all of $count resting shards, ms" \
       "$(median <"$dir/without.$count")" – – –
   done
+  sleep 140
+  without_a_node >"$dir/without.closed"
+  print_row 'the same once, when they have closed their files, ms' "$(<"$dir/without.closed")" – – –
 }
 
 # COMMAND...: how many seconds it takes, then of one writer meanwhile, in µs, the p99 of the median second and the most

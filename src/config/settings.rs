@@ -447,6 +447,9 @@ settings! {
         /// Whether the commands of a pipeline take effect in their order even if they are of different shards. Then each
         /// waits for the one before, unless both are of one slot. Otherwise shards work on their parts at the same time.
         keep_order: bool = "false" .live();
+        /// A replica that has not needed its files for so long, or at most twice that, closes them and frees half a megabyte.
+        /// The next request that needs them takes some milliseconds longer. 0 keeps all open.
+        suspend_after_ms: Millis = "30000" .live();
     }
 
     /// Backups, and the archive of the log; `talus backup` takes, schedules and restores them. The same on

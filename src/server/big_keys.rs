@@ -75,6 +75,8 @@ async fn walk_regularly(server: &Arc<Server>) {
 /// Ends early when the store is gone.
 async fn walk(server: &Arc<Server>, store: &Weak<Store>) -> storage::Result<()> {
     let unpaused_until = now() + UNPAUSED;
+    let commits = |store: &Store| store.stats().commits;
+    let suspended_at = store.upgrade().filter(|it| it.is_suspended()).map(|it| commits(&it));
     for db in store.upgrade().map(|store| store.stats().dbs).unwrap_or_default() {
         let mut after = None;
         while let Some(store) = store.upgrade() {
@@ -91,7 +93,11 @@ async fn walk(server: &Arc<Server>, store: &Weak<Store>) -> storage::Result<()> 
             }
         }
     }
-    Ok(())
+    // At once, or all idle stores would be open together.
+    let Some(store) = store.upgrade().filter(|it| Some(commits(it)) == suspended_at) else {
+        return Ok(());
+    };
+    tokio::task::spawn_blocking(move || store.suspend()).await.unwrap_or(Ok(()))
 }
 
 /// Offers the keys that follow one, or the first ones. Returns the last of them, unless there are no more.

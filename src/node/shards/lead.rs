@@ -14,6 +14,7 @@ use resp::Reply;
 
 use super::rules::{self, Change};
 use super::{PERIOD, catch_up};
+use crate::fault::fatal;
 use crate::keyspace::{shard, split, users};
 use crate::server::shards::Jobs;
 use crate::server::shards::map::{Map, Row};
@@ -40,6 +41,10 @@ pub(super) async fn run(server: Arc<Server>) {
             let shard = replica.consensus.shard();
             if is_untold(&shards, &map, &replica) {
                 telling.start(shard, tell(Arc::clone(&shards), Arc::clone(&replica)));
+            }
+            if let Some(fetch) = fetch_common(&shards, &replica) {
+                changing.start(shard, fetch);
+                continue;
             }
             match next_change(&shards, &replica).filter(|_| !changing.is_busy(shard)) {
                 Some(Change::Split(_)) if splitting.len() >= SPLITS_MAX => {}
@@ -78,6 +83,17 @@ async fn tell(shards: Arc<Shards>, replica: Arc<Replica>) {
         shards.system.carry_out(note).await;
         let _ = catch_up(&shards).await;
     }
+}
+
+/// What brings the one row that the rules read into memory, if a store has to be opened for that.
+fn fetch_common(shards: &Shards, replica: &Replica) -> Option<impl Future<Output = ()> + use<>> {
+    let store = Some(replica.current.load_full()).filter(|it| it.is_suspended())?;
+    let (common, view) = (shards.common(), store.view(0, 0));
+    view.steps().spare_files();
+    let row = common.is_news_to(&view).err().and(view.steps().left())?;
+    drop(view);
+    let fetch = move || store.fetch(&row, 0, &[]).unwrap_or_else(|fault| fatal(&fault));
+    Some(async { _ = tokio::task::spawn_blocking(fetch).await })
 }
 
 fn next_change(shards: &Shards, replica: &Replica) -> Option<Change> {

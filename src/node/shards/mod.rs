@@ -12,6 +12,7 @@
 
 mod balance;
 mod host;
+mod idle;
 mod lead;
 pub(super) mod operator;
 mod planner;
@@ -35,6 +36,7 @@ const ATTEMPTS_MAX: usize = 16;
 
 /// Starts what a node does for as long as it runs.
 pub(super) fn start(server: &Arc<Server>) {
+    tokio::spawn(idle::run(Arc::clone(server)));
     tokio::spawn(lead::run(Arc::clone(server)));
     tokio::spawn(planner::run(Arc::clone(server)));
     tokio::spawn(crate::server::shards::listen_regularly(Arc::clone(server)));

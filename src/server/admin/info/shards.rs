@@ -12,6 +12,10 @@ pub(super) fn fields(facts: &Facts<'_>) -> Vec<Field> {
         field("shards_here", here.len()),
         field("shards_led", here.iter().filter(|it| it.leads()).count()),
         field("shards_resting", here.iter().filter(|it| it.consensus.is_resting()).count()),
+        field(
+            "shards_suspended",
+            here.iter().filter(|it| it.current.load().is_suspended()).count(),
+        ),
     ];
     let lines = map.rows.iter().map(|(first, row)| line(facts, *first, row));
     counts.into_iter().chain(lines).collect()

@@ -1,0 +1,38 @@
+//! [Suspends](Store::suspend) the stores of shards with data that have not needed their files for `shards.suspend_after_ms`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use raft::Room;
+use storage::Store;
+
+use crate::clock::now;
+use crate::fault::fatal;
+use crate::server::Server;
+
+/// A change of the setting is noticed in this time.
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// For as long as the node runs.
+pub(super) async fn run(server: Arc<Server>) {
+    let period = || server.config.now().shards.suspend_after_ms.duration();
+    loop {
+        let begun = now();
+        while period().is_zero() || begun.elapsed() < period() {
+            tokio::time::sleep(period().clamp(super::PERIOD, PAUSE_MAX)).await;
+        }
+        let shards = server.shards.load_full();
+        for replica in shards.routes().iter().filter_map(|route| route.replica()) {
+            if shards.system.consensus.room() == Room::Enough {
+                suspend_if_unused(replica.current.load_full()).await;
+            }
+        }
+    }
+}
+
+async fn suspend_if_unused(store: Arc<Store>) {
+    if !store.take_was_used() && !store.is_suspended() && !store.has_foreign_rows() {
+        let suspend = move || store.suspend().unwrap_or_else(|fault| fatal(&fault));
+        let _ = tokio::task::spawn_blocking(suspend).await;
+    }
+}
