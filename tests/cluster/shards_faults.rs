@@ -323,6 +323,8 @@ fn a_node_that_was_paused_through_splits_and_a_move_gives_no_stale_answer() {
         play(&mut client, "MSET a old b old c old d old → OK \n MGET a b c d → old old old old");
         client
     });
+    let mut writer = cluster.nodes[paused].client().unwrap();
+    play(&mut writer, "PING → PONG");
     cluster.nodes[paused].freeze();
     let other = &cluster.nodes[3];
     cluster.wait_for("the splits", |_| other.cli(&["split", "--shards", "4"]).0 == 0);
@@ -336,7 +338,18 @@ fn a_node_that_was_paused_through_splits_and_a_move_gives_no_stale_answer() {
         QUARTERS.iter().for_each(|key| client.send(&["GET", key]).unwrap());
         client.flush().unwrap();
     }
+    let counters = QUARTERS.map(|key| format!("{{{key}}}count"));
+    counters.iter().for_each(|key| writer.send(&["INCR", key]).unwrap());
+    writer.flush().unwrap();
     cluster.nodes[paused].thaw();
+    for key in counters {
+        let (answer, value) =
+            (flat(&writer.receive().unwrap()), cluster.nodes[3].ask(&["INCR", &key]));
+        match (answer.split(' ').next().unwrap(), flat(&value).as_str()) {
+            ("1", "2") | ("CLUSTERDOWN", "1") | ("UNCERTAIN", "1" | "2") => {}
+            outcome => panic!("{key}: {outcome:?}"),
+        }
+    }
     for client in &mut clients {
         for answer in QUARTERS.map(|_| flat(&client.receive().unwrap())) {
             assert!(answer == "new" || answer.starts_with("CLUSTERDOWN"), "{answer}");

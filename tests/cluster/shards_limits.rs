@@ -1,7 +1,7 @@
 //! Limits of size, work and rate mean with shards what they did without.
 
 use crate::processes::{Cluster, Node, flat};
-use crate::shards::{await_steady, await_votes, play, with_a_bystander};
+use crate::shards::{await_steady, await_votes, play, replicas_in, with_a_bystander};
 use crate::shards_faults::fill_with;
 
 /// Sets so many keys whose names begin alike.
@@ -98,4 +98,43 @@ fn leaders_spread_only_over_the_nodes_that_come_first_by_priority() {
             && led.iter().sum::<u64>() == 6
             && last.number("shards_led") < 2
     });
+}
+
+#[test]
+fn a_node_beyond_the_seventh_takes_replicas_and_the_place_of_a_voter() {
+    let args = ["--set", "shards.voters=1"];
+    let mut cluster = Cluster::start_with(1, &args);
+    cluster.nodes[0].expect(&["split", "--shards", "2"], 0, &[]);
+    assert_eq!(cluster.nodes[0].say("MSET a 1 b 2"), "OK");
+    (1..7).for_each(|_| cluster.join(&args));
+    await_votes(&cluster);
+    cluster.join(&args);
+    let [first, last] = [0, 7].map(|at| cluster.id(at).to_string());
+    let done = |args: &[&str]| cluster.wait_for(args[0], |it| it.nodes[1].cli(args).0 == 0);
+    done(&["move", "0", "--from", &first, "--to", &last]);
+    done(&["replace", &first, &last]);
+    assert!(replicas_in(&cluster.nodes[7]) > 0);
+    cluster.nodes[0].kill();
+    assert_eq!(cluster.nodes[7].say("MGET a b"), "1 2");
+}
+
+#[test]
+fn idle_shards_close_their_files_and_no_client_notices() {
+    let mut cluster = Cluster::start_with(3, &["--set", "shards.suspend_after_ms=200"]);
+    cluster.nodes[0].expect(&["split", "--shards", "4"], 0, &[]);
+    let when_closed = |cluster: &Cluster, script| {
+        let is_closed = |node: &Node| node.number("shards_suspended") == 4;
+        cluster.wait_for("stores to close", |it| it.nodes[1..].iter().all(is_closed));
+        play(&mut cluster.nodes[1].client().unwrap(), script);
+    };
+    when_closed(&cluster, "MSET a 1 b 2 c 3 d 4 → OK \n PEXPIRE d 3000 → 1");
+    cluster.nodes[1].kill();
+    cluster.nodes[1].restart();
+    when_closed(&cluster, "MGET a b → 1 2 \n KEYS c → c");
+    when_closed(&cluster, "PING → PONG");
+    cluster.nodes[0].kill();
+    cluster.wait_for("the key to expire", |it| it.nodes[1].say("DBSIZE") == "3");
+    when_closed(&cluster, "INCR c → 4");
+    cluster.nodes[0].restart();
+    cluster.assert_equal_digests();
 }
