@@ -16,6 +16,8 @@ use crate::wait::retry_for;
 
 /// How long a newcomer may take to be one of them.
 const JOIN_MAX: Duration = Duration::from_secs(10);
+/// How long the shards may take to leave a node, which is longer than a request may.
+const VACATE_MAX: Duration = Duration::from_secs(30);
 /// Before the cluster is asked again.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -103,7 +105,12 @@ fn elected(cluster: &Cluster, old: u32, until: &Until<'_>) -> Outcome {
 
 pub(super) fn replace(cluster: &Cluster, node: u32) -> Installed<'_> {
     join_spare(cluster, false)?;
-    let replaced = demote_spare(cluster).and_then(|()| cluster.replace(node, cluster.spare()));
+    let limit = if cluster.options().has_shards() { VACATE_MAX } else { Duration::ZERO };
+    let replace = || match cluster.is_removed(node) {
+        true => Ok(()),
+        false => cluster.replace(node, cluster.spare()),
+    };
+    let replaced = demote_spare(cluster).and_then(|()| retry_for(limit, replace));
     replaced.inspect_err(|_| drop(dismiss_spare(cluster)))?;
     Ok(Effect::of("replace", &[node], move || {
         cluster.readmit(node)?;

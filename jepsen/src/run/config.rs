@@ -23,6 +23,9 @@ const SETTINGS: &[(&str, &str)] = &[
     ("storage.memtable_bytes", "1mb"),
 ];
 
+/// In every other run with shards, stores are closed between any two uses.
+const SUSPENSION: (&str, &str) = ("shards.suspend_after_ms", "300");
+
 /// Those that the harness cannot do without, whatever is asked for.
 const OWN: &[&str] = &["admin.token", "server.protected_mode"];
 
@@ -166,7 +169,9 @@ impl Config {
     /// The cluster that this needs.
     pub fn options(&self) -> Options {
         let needs = nemesis::requires(&self.nemeses);
-        let usual = SETTINGS.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+        let suspends = self.shards > 1 && self.seed.is_multiple_of(2) && self.previous.is_none();
+        let usual = SETTINGS.iter().chain(suspends.then_some(&SUSPENSION));
+        let usual = usual.map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
         let usual = usual.chain(self.tls.iter().flat_map(|tls| tls.settings(&self.nodes_dir())));
         // What comes last counts: what a fault needs, and above all what was asked for.
         let settings = usual.chain(needs.settings.clone()).chain(self.settings.iter().cloned());
