@@ -131,7 +131,8 @@ async fn house<S: StateMachine>(inner: Weak<Inner<S>>, growth: Arc<Growth>) {
         if joint
             && metrics.state.is_leader()
             && let Ok(_free) = inner.changes.try_lock()
-            && let Err(error) = inner.settle().await
+            // Boxed, or each shard would hold room for it all the time.
+            && let Err(error) = Box::pin(inner.settle()).await
         {
             tracing::info!(%error, "an unfinished change of voters stays for now");
         }

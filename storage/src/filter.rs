@@ -30,7 +30,9 @@ const READ_BYTES_MAX: u64 = 1 << 30;
 /// A set of keys, by the hashes of their rows.
 #[derive(Default)]
 pub(crate) struct Filter {
+    /// Allocated with the first key.
     words: Vec<u64>,
+    word_count: usize,
     /// For how many it was made.
     slots: usize,
     /// Keys, but for those that were taken for others.
@@ -43,7 +45,8 @@ impl Filter {
     pub fn new(budget: usize, root: &Root, is_complete: bool) -> Self {
         let slots = root.slots().len();
         Self {
-            words: vec![0; budget / 8 * slots / usize::from(SLOTS)],
+            words: Vec::new(),
+            word_count: budget / 8 * slots / usize::from(SLOTS),
             slots,
             keys: 0,
             is_complete,
@@ -52,6 +55,9 @@ impl Filter {
 
     /// Adds a key.
     pub fn add(&mut self, hash: u64) {
+        if self.words.is_empty() {
+            self.words = vec![0; self.word_count];
+        }
         let (at, bits) = self.place(hash);
         let Some(word) = self.words.get_mut(at) else { return };
         self.keys += usize::from(*word & bits != bits);
@@ -61,7 +67,8 @@ impl Filter {
     /// Whether there is certainly no such key.
     pub fn lacks(&self, hash: u64) -> bool {
         let (at, bits) = self.place(hash);
-        self.is_complete && self.words.get(at).is_some_and(|word| word & bits != bits)
+        self.is_complete
+            && self.words.get(at).map_or(self.word_count > 0, |word| word & bits != bits)
     }
 
     /// Has the processor fetch what tells that.
@@ -174,7 +181,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("creates");
         let options = Options { background: false, ..Options::default() };
         let store = Store::open(dir.path(), &options, &Shared::new(1 << 20)).expect("opens");
-        let (before, slot) = (store.core.read().filter.words.len(), crate::slot_of(&key(0)));
+        let (before, slot) = (store.core.read().filter.word_count, crate::slot_of(&key(0)));
         let mut txn = store.begin();
         txn.set_string(&key(0), b"value", None).expect("sets");
         txn.narrow(if slot < SLOTS / 2 { 0..SLOTS / 2 } else { SLOTS / 2..SLOTS });
@@ -182,7 +189,7 @@ mod tests {
         store.commit(txn, Bytes::from_static(b"1")).expect("commits");
         store.drain().and_then(|()| store.core.delete_foreign(|| false)).expect("deletes");
         store.core.learn_keys(&mut Vec::new(), || false).expect("learns");
-        assert_eq!(store.core.read().filter.words.len(), before / 2);
+        assert_eq!(store.core.read().filter.word_count, before / 2);
         assert!(!lacks(&store, 0) && lacks(&store, 1));
     }
 
