@@ -144,7 +144,8 @@ async fn ready_store(
     // What time keys have left is counted from here. If time is pushed, no key is due by it when they are read.
     let clock = replica.packer.now_ms();
     // Now rather than when a key turns out to be due, for then all would be read again.
-    if consistency.pushes_time() && super::sweep::is_any_due(Arc::clone(&store), clock).await {
+    let next = store.next_deadline().unwrap_or_else(|fault| crate::fault::fatal(&fault));
+    if consistency.pushes_time() && next.is_some_and(|deadline| deadline <= clock) {
         push_time(replica).await?;
     }
     let drained = drain(Arc::clone(&store)).await;

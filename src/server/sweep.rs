@@ -3,8 +3,6 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use storage::{Millis, Store};
-
 use super::shards::Jobs;
 use super::{Replica, Server, now};
 use crate::telemetry::spikes::Event;
@@ -33,8 +31,7 @@ pub(super) async fn sweep_if_due(server: &Server) {
 }
 
 async fn sweep_shard(server: &Server, replica: &Replica) {
-    if server.sweeps.load(Ordering::Relaxed) && !server.pause.holds(true) && has_due(replica).await
-    {
+    if server.sweeps.load(Ordering::Relaxed) && !server.pause.holds(true) && has_due(replica) {
         let begun = now();
         // Whatever became of it, the next round looks again.
         replica.sweep(server.config.config().storage.sweep_keys_max).await;
@@ -42,16 +39,11 @@ async fn sweep_shard(server: &Server, replica: &Replica) {
     }
 }
 
-async fn has_due(replica: &Replica) -> bool {
-    replica.leads() && is_any_due(replica.current.load_full(), replica.packer.now_ms()).await
-}
-
-/// Whether a key may have expired by then. If files have to be opened to tell, another thread does that.
-pub(super) async fn is_any_due(store: Arc<Store>, clock: Millis) -> bool {
-    let is_quick = !store.is_suspended() || store.knows_next_deadline();
-    let is_due = move || {
-        let next = store.next_deadline().unwrap_or_else(|fault| crate::fault::fatal(&fault));
-        next.is_some_and(|deadline| deadline <= clock)
-    };
-    if is_quick { is_due() } else { tokio::task::spawn_blocking(is_due).await.unwrap_or(true) }
+fn has_due(replica: &Replica) -> bool {
+    if !replica.leads() {
+        return false;
+    }
+    let next = replica.current.load().next_deadline();
+    let next = next.unwrap_or_else(|fault| crate::fault::fatal(&fault));
+    next.is_some_and(|deadline| deadline <= replica.packer.now_ms())
 }

@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use rocksdb::WriteBatch;
@@ -18,7 +18,7 @@ use crate::PREFETCHED_MAX;
 use crate::cache::Owner;
 use crate::collect::Collector;
 use crate::collections::{self, PAGE_BYTES};
-use crate::core::{Core, Counters, Frozen};
+use crate::core::{Core, Counters, Frozen, Published};
 use crate::error::{Fault, Result};
 use crate::layout::{ROOT_KEY, space_in};
 use crate::options::Options;
@@ -93,6 +93,13 @@ impl Signal {
         state.is_full || state.is_stopping
     }
 
+    /// Waits until then, or until a drain must not wait. False if the thread is to end.
+    fn wait_until(&self, time: Instant) -> bool {
+        let mut state = self.state.lock();
+        self.wake.wait_while_until(&mut state, |it| !it.is_full && !it.is_stopping, time);
+        !state.is_stopping
+    }
+
     /// Waits until `has_room`, as long as drains succeed.
     fn wait_for_room(&self, has_room: impl Fn() -> bool) {
         let mut state = self.state.lock();
@@ -127,6 +134,9 @@ fn run(core: &Arc<Core>) {
     let mut collector = Collector::default();
     let mut next_key = Vec::new();
     while let Some(was_dirty) = core.signal.wait_for_work(&core.pauses()) {
+        if !core.await_opening() {
+            return;
+        }
         if let Err(error) = core.drain() {
             tracing::error!(%error, "drain failed");
             return;
@@ -162,6 +172,14 @@ impl Core {
             options.drain_after = options.idle_after;
         }
         options
+    }
+
+    /// Lets a suspended store wait for its turn before a drain opens it. False if the thread is to end.
+    fn await_opening(&self) -> bool {
+        let may_wait =
+            |it: &Published| it.is_root_dirty && it.active.bytes < self.dirty_bytes_max();
+        let turn = may_wait(&self.read()).then(|| self.rocks.reserve_opening()).flatten();
+        turn.is_none_or(|turn| self.signal.wait_until(turn))
     }
 
     /// There is something for the thread to do; at once, if the tables are full.
@@ -374,8 +392,6 @@ fn head(key: &[u8]) -> Head {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Instant;
-
     use bytes::Bytes;
 
     use super::*;

@@ -84,14 +84,19 @@ impl Core {
         let from = index_key(self.expiry_floor.load(Ordering::Relaxed));
         let until = end_of(&[EXPIRY_TAG]);
         // Read before, so that nobody has to wait for a file while the state is locked.
-        self.rocks.readable()?.rows(Column::System, from.bytes(), until.as_deref()).status()?;
+        if let Some(rocks) = self.rocks.if_open() {
+            rocks.rows(Column::System, from.bytes(), until.as_deref()).status()?;
+        }
         let published = self.read();
         let dirty = published.layers().filter_map(|dirty| {
             let first = dirty.expiry.iter().find(|row| row.is_present())?;
             Some(parse_expiry(first.key()).map(|(deadline, _)| deadline))
         });
         let dirty = dirty.collect::<Result<Vec<_>>>()?.into_iter().min();
-        let rocks = self.rocks.readable()?;
+        let Some(rocks) = self.rocks.if_open() else {
+            // That key may be gone since. To be sure is not worth opening all stores after an election.
+            return Ok(dirty.into_iter().chain(self.rocks.left.load().next_deadline).min());
+        };
         let mut stored = rocks.rows(Column::System, from.bytes(), until.as_deref());
         while let Some(key) = stored.key() {
             let is_hidden = published.layers().any(|dirty| dirty.expiry.contains(key));

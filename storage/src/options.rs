@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use rocksdb::{Cache as BlockCache, WriteBufferManager};
 
 use crate::Millis;
@@ -84,6 +85,8 @@ pub struct Shared {
     pub(crate) usage: Arc<UsageTable>,
     pub(crate) awaiting_room: Arc<AtomicU64>,
     pub(crate) turns: Turns,
+    /// The latest time that a suspended store has reserved for being opened.
+    pub(crate) last_opening: Arc<Mutex<Instant>>,
     stores: Arc<AtomicU32>,
     open: Arc<AtomicU32>,
     budget: Budget,
@@ -151,6 +154,7 @@ impl Shared {
             usage: Arc::new(UsageTable::new(1, 0)),
             awaiting_room: Arc::default(),
             turns: Turns::default(),
+            last_opening: Arc::new(Mutex::new(Instant::now())),
             stores: Arc::default(),
             open: Arc::default(),
             budget,

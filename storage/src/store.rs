@@ -68,16 +68,10 @@ impl Store {
         self.core.read().root.limits
     }
 
-    /// A time before which no key expires; `None` if no key has a deadline. When the clock passes
+    /// A time before which no key expires; `None` only if no key has a deadline. When the clock passes
     /// it, a sweep is due.
     pub fn next_deadline(&self) -> Result<Option<Millis>> {
         self.core.next_deadline()
-    }
-
-    /// Whether [`next_deadline`](Self::next_deadline) knows its answer without RocksDB.
-    pub fn knows_next_deadline(&self) -> bool {
-        let commits = self.core.read().commits;
-        self.core.next_deadline.lock().is_some_and(|(after, _)| after == commits)
     }
 
     /// The committed state of a database, for a reader whose clock shows `clock`.

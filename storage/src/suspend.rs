@@ -17,10 +17,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use parking_lot::Mutex;
 
+use crate::Millis;
 use crate::engine::EngineStats;
 use crate::error::{Result, damaged};
 use crate::garbage::DeadSpaces;
@@ -31,6 +33,8 @@ use crate::store::Store;
 
 /// With more files it stays open: a reader would wait for each, and beside them the half megabyte hardly counts.
 const FILES_MAX: usize = 32;
+/// Between two stores of a node that are opened for drains. Each takes a core for 13 ms, and an election commits to hundreds.
+const OPENING_PAUSE: Duration = Duration::from_millis(100);
 
 impl Store {
     /// Flushes and closes its RocksDB, unless that is in use or has many files. That changes no answer.
@@ -43,7 +47,7 @@ impl Store {
             let writes = core.rocks.figure(|it| (is_wanted && may_close(it)).then(|| it.writes()));
             let Some(writes) = writes.flatten() else { return Ok(()) };
             core.with_room(|| core.rocks.flush())?;
-            core.rocks.close_after(writes)
+            core.rocks.close_after(writes, core.next_deadline()?)
         };
         core.drain_and(close).or_else(|_| self.check())
     }
@@ -53,9 +57,9 @@ impl Store {
         self.core.rocks.open.load().is_none()
     }
 
-    /// Whether its RocksDB was read or written since this was last asked.
+    /// Whether its RocksDB was read or written since this was last asked, or is about to be.
     pub fn take_was_used(&self) -> bool {
-        self.core.rocks.was_used.swap(false, Relaxed)
+        self.core.rocks.was_used.swap(false, Relaxed) || self.core.read().is_root_dirty
     }
 }
 
@@ -90,6 +94,7 @@ struct Orders {
 #[derive(Default)]
 pub(crate) struct Left {
     root: Option<Vec<u8>>,
+    pub next_deadline: Option<Millis>,
     pub file_bytes: u64,
     user_file_bytes: u64,
     pub engine: EngineStats,
@@ -146,6 +151,15 @@ impl LazyRocks {
     /// The database, to write to. This may [lack room](crate::Error::lacks_room).
     pub fn writable(&self) -> Result<Arc<Rocks>> {
         self.if_open_for(Access::Write).map_or_else(|| self.reopen(Access::Write), Ok)
+    }
+
+    /// Reserves a time at which it may be opened for a write that is not urgent; none if that needs no opening.
+    pub fn reserve_opening(&self) -> Option<Instant> {
+        self.if_open_for(Access::Write).is_none().then(|| {
+            let mut last = self.shared.last_opening.lock();
+            *last = Instant::now().max(*last + OPENING_PAUSE);
+            *last
+        })
     }
 
     /// See [`Rocks::user_file_bytes`].
@@ -217,9 +231,9 @@ impl LazyRocks {
     }
 
     /// Closes it if it has had no more than so many writes, which are flushed.
-    fn close_after(&self, writes: u64) -> Result<()> {
+    fn close_after(&self, writes: u64, next_deadline: Option<Millis>) -> Result<()> {
         let _changing = self.orders.lock();
-        let left = |it: &Rocks| may_close(it).then(|| Left::of(it));
+        let left = |it: &Rocks| may_close(it).then(|| Left::of(it, next_deadline));
         let Some(left) = self.figure(left).flatten() else { return Ok(()) };
         self.left.store(Arc::new(left?));
         // Taken away first: then nobody comes to hold it.
@@ -232,8 +246,9 @@ impl LazyRocks {
 }
 
 impl Left {
-    fn of(rocks: &Rocks) -> Result<Self> {
+    fn of(rocks: &Rocks, next_deadline: Option<Millis>) -> Result<Self> {
         Ok(Self {
+            next_deadline,
             root: rocks.persisted_root()?,
             file_bytes: rocks.file_bytes(),
             user_file_bytes: rocks.user_file_bytes(),
@@ -305,12 +320,48 @@ mod tests {
     }
 
     #[test]
+    fn deadlines_are_known_without_it() {
+        let (_dir, store) = suspended();
+        for (key, deadline, next) in [(b"a", 20, 20), (b"b", 30, 20), (b"c", 10, 10)] {
+            let mut txn = store.begin();
+            txn.set_string(key, b"value", Some(deadline)).expect("sets");
+            store.commit(txn, Bytes::new()).expect("commits");
+            assert_eq!((store.next_deadline(), store.is_suspended()), (Ok(Some(next)), true));
+            store.suspend().expect("suspends");
+        }
+    }
+
+    #[test]
+    fn drains_open_one_store_after_the_other() {
+        let shared = Shared::new(8 << 20);
+        let options = Options { idle_after: Duration::from_millis(1), ..Options::default() };
+        let dirs = [(); 10].map(|()| tempfile::tempdir().expect("creates"));
+        let stores =
+            dirs.each_ref().map(|it| Store::open(it.path(), &options, &shared).expect("opens"));
+        let begun = Instant::now();
+        let pause = || {
+            assert!(begun.elapsed() < Duration::from_secs(60));
+            std::thread::sleep(Duration::from_millis(10));
+        };
+        while let Some(store) = stores.iter().find(|it| !it.is_suspended()) {
+            pause();
+            store.suspend().expect("suspends");
+        }
+        let written = Instant::now();
+        stores.iter().for_each(|store| set(store, 1));
+        while stores.iter().any(|store| store.stats().dirty_rows > 0) {
+            pause();
+        }
+        assert!(written.elapsed() >= 5 * OPENING_PAUSE);
+    }
+
+    #[test]
     fn a_write_after_the_flush_keeps_it_open() {
         let (_dir, store) = suspended();
         let writes = store.core.rocks.writable().expect("opens").writes();
         set(&store, 2);
         store.drain().expect("drains");
-        store.core.rocks.close_after(writes).expect("tries");
+        store.core.rocks.close_after(writes, None).expect("tries");
         assert!(!store.is_suspended());
     }
 

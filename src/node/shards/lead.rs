@@ -29,7 +29,7 @@ type Outcome = Result<(), Box<dyn std::error::Error + Send + Sync>>;
 
 /// For as long as the node runs.
 pub(super) async fn run(server: Arc<Server>) {
-    let (mut telling, mut changing) = (Jobs::default(), Jobs::default());
+    let [mut telling, mut changing, mut fetching] = <[Jobs; 3]>::default();
     let (mut splitting, mut seen) = (Vec::new(), server.shards.load().map());
     for round in 0.. {
         tokio::time::sleep(PERIOD).await;
@@ -43,7 +43,8 @@ pub(super) async fn run(server: Arc<Server>) {
                 telling.start(shard, tell(Arc::clone(&shards), Arc::clone(&replica)));
             }
             if let Some(fetch) = fetch_common(&shards, &replica) {
-                changing.start(shard, fetch);
+                // One for all shards at a time: after a failover they are many.
+                fetching.start(ShardId::SYSTEM, fetch);
                 continue;
             }
             match next_change(&shards, &replica).filter(|_| !changing.is_busy(shard)) {
@@ -90,7 +91,8 @@ fn fetch_common(shards: &Shards, replica: &Replica) -> Option<impl Future<Output
     let store = Some(replica.current.load_full()).filter(|it| it.is_suspended())?;
     let (common, view) = (shards.common(), store.view(0, 0));
     view.steps().spare_files();
-    let row = common.is_news_to(&view).err().and(view.steps().left())?;
+    let _ = common.is_news_to(&view);
+    let row = view.steps().left()?;
     drop(view);
     let fetch = move || store.fetch(&row, 0, &[]).unwrap_or_else(|fault| fatal(&fault));
     Some(async { _ = tokio::task::spawn_blocking(fetch).await })
