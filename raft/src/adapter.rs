@@ -1,4 +1,4 @@
-//! The state machine as openraft wants it: a queue to the shard's thread, see [`crate::worker`].
+//! The state machine as openraft wants it: a queue to a thread that applies, see [`crate::worker`].
 //!
 //! `apply` returns as soon as the thread has accepted the entries, so a slow state machine never
 //! holds consensus up. Everything openraft asks about the state goes through the same queue, hence

@@ -28,7 +28,7 @@ pub type Checkpointer = Box<dyn FnOnce(&Path) -> io::Result<()> + Send>;
 /// The state that the log is applied to.
 ///
 /// Every method but the checkpointer runs on a thread that may block, one at a time;
-/// [`apply_at_once`](Self::apply_at_once) on the one of consensus, while the shard's has nothing to do.
+/// [`apply_at_once`](Self::apply_at_once) on the one of consensus, while no other is due.
 /// An error is a fault: the node stops.
 pub trait StateMachine: Send + 'static {
     /// The answer to one entry.

@@ -22,6 +22,8 @@ use crate::worker::stop_the_process;
 
 /// Longer than most chunks take, and short beside what clients wait for anyway.
 const PATIENCE: Duration = Duration::from_millis(2);
+/// When work has waited for so many times the patience, there are so many times the threads: all may be reading files.
+const BACKLOG_FACTOR: u32 = 10;
 /// A thread that waits costs a third of a megabyte in stack and in the allocator's caches.
 const IDLE: Duration = Duration::from_secs(5);
 
@@ -32,19 +34,19 @@ type Ready = (Arc<Work>, BoxFuture<'static, ()>);
 pub(crate) struct Pool {
     /// So many threads are busy at a time, unless they are held up.
     width: usize,
-    /// They count as held up when none has taken any work for so long.
+    /// One counts as held up when its work has taken so long.
     patience: Duration,
     /// A thread ends after so long without work.
     idle: Duration,
     state: Mutex<State>,
 }
 
+#[derive(Default)]
 struct State {
-    queue: VecDeque<Ready>,
-    /// The threads at work, but for those that were found held up.
-    busy: Vec<ThreadId>,
-    /// When work was last taken.
-    taken: Instant,
+    /// Each with the time at which it came.
+    queue: VecDeque<(Ready, Instant)>,
+    /// The threads at work and since when, but for those that were found held up.
+    busy: Vec<(ThreadId, Instant)>,
     /// The threads that wait. The last is called first, so that those which are not needed end.
     asleep: Vec<Thread>,
     /// A thread was woken or started, and has yet to look at the queue.
@@ -74,12 +76,10 @@ impl Pool {
     }
 
     fn new(width: usize, patience: Duration, idle: Duration) -> Arc<Self> {
-        let (queue, busy, asleep, is_called, is_watched) = Default::default();
-        let state = State { queue, busy, taken: Instant::now(), asleep, is_called, is_watched };
-        Arc::new(Self { width, patience, idle, state: Mutex::new(state) })
+        Arc::new(Self { width, patience, idle, state: Mutex::default() })
     }
 
-    /// Runs work to its end. It may block.
+    /// Has work, which may block, run to its end.
     pub fn start(self: &Arc<Self>, work: BoxFuture<'static, ()>) {
         Arc::new(Work { pool: Arc::clone(self), stage: Mutex::new(Stage::Parked(work)) }).wake();
     }
@@ -87,9 +87,10 @@ impl Pool {
     /// Has a thread look at the queue, unless one will in time.
     fn call(self: &Arc<Self>, mut state: MutexGuard<'_, State>) {
         let may_wait = state.is_watched && state.busy.len() >= self.width;
-        if state.queue.is_empty() || may_wait || std::mem::replace(&mut state.is_called, true) {
+        if state.queue.is_empty() || may_wait || state.is_called {
             return;
         }
+        state.is_called = true;
         let sleeper = state.asleep.pop();
         drop(state);
         sleeper.map_or_else(|| Arc::clone(self).add_thread(), |thread| thread.unpark());
@@ -106,32 +107,36 @@ impl Pool {
         let (mut state, own) = (self.state.lock(), thread::current().id());
         state.is_called = false;
         while let Some((work, future)) = self.next(&mut state) {
-            state.busy.push(own);
-            state.taken = Instant::now();
+            state.busy.push((own, Instant::now()));
             self.call(state);
             work.poll(future);
             state = self.state.lock();
-            state.busy.retain(|id| *id != own);
+            state.busy.retain(|(id, _)| *id != own);
         }
+    }
+
+    fn width_after(&self, waited: Duration) -> usize {
+        let is_backlog = waited >= BACKLOG_FACTOR * self.patience;
+        if is_backlog { BACKLOG_FACTOR as usize * self.width } else { self.width }
     }
 
     /// Waits for work; none if this thread is to end.
     fn next(&self, state: &mut MutexGuard<'_, State>) -> Option<Ready> {
         let begun = Instant::now();
         loop {
-            let left = self.patience.saturating_sub(state.taken.elapsed());
-            if left.is_zero() {
-                state.busy.clear();
-            }
-            let has_work = !state.queue.is_empty();
-            if has_work && state.busy.len() < self.width {
-                return state.queue.pop_front();
-            } else if has_work && !state.is_watched {
-                state.is_watched = true;
-                sleep(state, left);
-                state.is_watched = false;
-            } else {
-                sleep(state, self.idle.checked_sub(begun.elapsed())?);
+            state.busy.retain(|(_, since)| since.elapsed() < self.patience);
+            match state.queue.front().map(|(_, since)| self.width_after(since.elapsed())) {
+                Some(width) if state.busy.len() < width => {
+                    return state.queue.pop_front().map(|(ready, _)| ready);
+                }
+                Some(_) if !state.is_watched => {
+                    let left = self.patience.saturating_sub(state.busy[0].1.elapsed());
+                    state.is_watched = true;
+                    sleep(state, left);
+                    state.is_watched = false;
+                }
+                _ if begun.elapsed() >= self.idle => return None,
+                _ => sleep(state, self.idle),
             }
         }
     }
@@ -144,6 +149,7 @@ fn sleep(state: &mut MutexGuard<'_, State>, limit: Duration) {
     MutexGuard::unlocked(state, || thread::park_timeout(limit));
     match state.asleep.iter().rposition(|thread| thread.id() == own.id()) {
         Some(at) => _ = state.asleep.remove(at),
+        // Whoever has called it has removed it.
         None => state.is_called = false,
     }
 }
@@ -168,7 +174,7 @@ impl Wake for Work {
             *stage = Stage::Taken;
             drop(stage);
             let mut state = self.pool.state.lock();
-            state.queue.push_back((Arc::clone(&self), future));
+            state.queue.push_back(((Arc::clone(&self), future), Instant::now()));
             self.pool.call(state);
         }
     }
@@ -182,18 +188,18 @@ mod tests {
 
     const LONG: Duration = Duration::from_secs(30);
 
-    /// Starts work, and returns what calls it and tells which thread has answered.
-    fn echo(pool: &Arc<Pool>) -> impl Fn() -> ThreadId + use<> {
+    /// Starts work, and returns what calls it and waits for its answer.
+    fn echo(pool: &Arc<Pool>) -> impl Fn() + use<> {
         let (calls, mut queue) = tokio::sync::mpsc::unbounded_channel();
         let (answer, answers) = mpsc::channel();
         pool.start(Box::pin(async move {
             while queue.recv().await.is_some() {
-                answer.send(thread::current().id()).expect("is heard");
+                answer.send(()).expect("is heard");
             }
         }));
         move || {
             calls.send(()).expect("is there");
-            answers.recv_timeout(LONG).expect("is answered")
+            answers.recv_timeout(LONG).expect("is answered");
         }
     }
 
@@ -216,23 +222,31 @@ mod tests {
         let caller = || {
             let call = echo(&pool);
             let pauses = (0..400).chain([100_000]).map(Duration::from_micros);
-            let mut threads = Vec::from_iter(pauses.map(thread::sleep).map(|()| call()));
-            threads.dedup();
-            assert!(threads.len() > 1);
+            pauses.map(thread::sleep).for_each(|()| call());
         };
         thread::scope(|scope| (0..4).for_each(|_| _ = scope.spawn(caller)));
+        let begun = Instant::now();
+        while Arc::strong_count(&pool) > 1 {
+            assert!(begun.elapsed() < LONG, "threads and work end");
+            thread::yield_now();
+        }
     }
 
     #[test]
-    fn each_core_gets_work_at_once() {
-        block(&Pool::new(8, 2 * LONG, LONG), 8).wait();
+    fn each_core_gets_work_at_once_and_more_work_waits() {
+        let pool = Pool::new(8, 2 * LONG, LONG);
+        let (end, (begin, begun)) = (block(&pool, 8), mpsc::channel());
+        pool.start(Box::pin(async move { begin.send(()).expect("is heard") }));
+        assert!(begun.recv_timeout(Duration::from_millis(100)).is_err());
+        end.wait();
+        begun.recv_timeout(LONG).expect("gets a thread");
     }
 
     #[test]
     fn work_that_blocks_is_waited_for_only_once() {
         let pool = Pool::new(1, LONG / 1000, LONG);
         let (end, call, begun) = (block(&pool, 5), echo(&pool), Instant::now());
-        (0..2000).for_each(|_| _ = call());
+        (0..2000).for_each(|_| call());
         assert!(begun.elapsed() < LONG);
         end.wait();
     }

@@ -17,7 +17,7 @@ use crate::commands::Result;
 use crate::commands::errors::refuse;
 
 /// All that the state can have, and half as much again. So much must be compiled, and paid for, before a thread has
-/// to load the same bytecode again for nothing.
+/// to load the same bytecode again for nothing; but shards that are each full of other scripts share this.
 const BYTES_MAX: usize = (scripts::BYTES_MAX + libraries::BYTES_MAX) * 3 / 2;
 /// A thread that must not take long loads so many bytes all the same, or it could never run ordinary scripts.
 const ORDINARY_BYTES: usize = 128 << 10;
