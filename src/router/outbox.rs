@@ -144,7 +144,9 @@ impl Outbox {
         }
         let before = self.waiting.len();
         let commands = items.into_iter().map(|item| put_item(item, &mut self.waiting)).count();
-        assert_eq!(commands, replies.count(), "a batch's replies are told apart by their number");
+        if commands != replies.count() {
+            crate::fault::fatal(&"replies would go to the wrong commands");
+        }
         self.waiting_commands += commands;
         let (bytes, trace) = (self.waiting.len() - before, trace.cloned().map(Box::new));
         self.waiting_tickets.push_back(Ticket { replies, bytes, trace });

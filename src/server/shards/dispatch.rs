@@ -39,7 +39,7 @@ pub(in crate::server) struct Groups<'s> {
     system: &'s Route,
     routes: Arc<Vec<Arc<Route>>>,
     places: Vec<usize>,
-    /// For each place, how many of the routes begin at its slot or before.
+    /// For each place, how many of the routes begin at its slot or before. The last of those has it; if none, the system shard.
     shards: Vec<usize>,
 }
 
@@ -85,6 +85,7 @@ impl Shards {
             let slots = self.together(rest.iter().map_while(placement::one_slot));
             match slots.is_empty() {
                 true => replies.push(Box::pin(self.to_several(way, first)).await),
+                // Saves a copy.
                 false if done == 0 => replies = self.by_slot(way, rest, &slots).await,
                 false => replies.extend(self.by_slot(way, rest, &slots).await),
             }
