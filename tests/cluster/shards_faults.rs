@@ -349,6 +349,9 @@ fn a_node_that_was_paused_through_splits_and_a_move_gives_no_stale_answer() {
             ("1", "2") | ("CLUSTERDOWN", "1") | ("UNCERTAIN", "1" | "2") => {}
             outcome => panic!("{key}: {outcome:?}"),
         }
+        cluster.wait_for("a write through it", |it| {
+            it.nodes[paused].say(&format!("SET {key} 9")) == "OK"
+        });
     }
     for client in &mut clients {
         for answer in QUARTERS.map(|_| flat(&client.receive().unwrap())) {

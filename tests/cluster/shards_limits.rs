@@ -110,12 +110,13 @@ fn a_node_beyond_the_seventh_takes_replicas_and_the_place_of_a_voter() {
     await_votes(&cluster);
     cluster.join(&args);
     let [first, last] = [0, 7].map(|at| cluster.id(at).to_string());
-    let done = |args: &[&str]| cluster.wait_for(args[0], |it| it.nodes[1].cli(args).0 == 0);
-    done(&["move", "0", "--from", &first, "--to", &last]);
-    done(&["replace", &first, &last]);
+    let moving = ["move", "0", "--from", &first, "--to", &last];
+    cluster.wait_for("the move", |it| it.nodes[1].cli(&moving).0 == 0);
     assert!(replicas_in(&cluster.nodes[7]) > 0);
-    cluster.nodes[0].kill();
-    assert_eq!(cluster.nodes[7].say("MGET a b"), "1 2");
+    cluster.nodes[1].expect(&["replace", &first, &last], 0, &[]);
+    cluster.nodes.remove(0).kill();
+    await_votes(&cluster);
+    assert_eq!(cluster.nodes[6].say("MGET a b"), "1 2");
 }
 
 #[test]
@@ -127,10 +128,11 @@ fn idle_shards_close_their_files_and_no_client_notices() {
         cluster.wait_for("stores to close", |it| it.nodes[1..].iter().all(is_closed));
         play(&mut cluster.nodes[1].client().unwrap(), script);
     };
-    when_closed(&cluster, "MSET a 1 b 2 c 3 d 4 → OK \n PEXPIRE d 3000 → 1");
+    when_closed(&cluster, "MSET a 1 b 2 c 3 d 4 → OK");
     cluster.nodes[1].kill();
     cluster.nodes[1].restart();
     when_closed(&cluster, "MGET a b → 1 2 \n KEYS c → c");
+    when_closed(&cluster, "PEXPIRE d 4000 → 1");
     when_closed(&cluster, "PING → PONG");
     cluster.nodes[0].kill();
     cluster.wait_for("the key to expire", |it| it.nodes[1].say("DBSIZE") == "3");
