@@ -168,7 +168,11 @@ impl Cluster {
             let path = format!("/v1/members/{}", member.id);
             match through {
                 Some(through) => self.ask_within(through, &path, &Request::Delete, SHORT)?,
-                None => self.ask_any(&path, &Request::Delete)?,
+                None => match self.ask_any(&path, &Request::Delete) {
+                    // A node that was asked before has done it, later than it was waited for.
+                    Err(problem) if problem.0.starts_with("not_found") => continue,
+                    answer => answer?,
+                },
             };
         }
         Ok(())
