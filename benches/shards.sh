@@ -65,7 +65,7 @@ row_shards-idle() {
   # Each takes a snapshot a minute after its start, and closes its files within another.
   sleep 140
   print_row 'one of them, idle, with 256 shards and with one, % of a core' "$(busy)" "${one[0]}" – '+ 2'
-  print_row 'the same, MiB' "$(memory)" "${one[1]}" – '+ 100'
+  print_row 'the same, MiB' "$(memory)" "${one[1]}" – '+ 95 (100 MB)'
   # Deletions of nothing, so that no data is left.
   timeout 90 redis-cli -p "$port" -r -1 del $(seq 1000) >/dev/null || true
   sleep 90
