@@ -26,9 +26,11 @@ use crate::Millis;
 use crate::engine::EngineStats;
 use crate::error::{Result, damaged};
 use crate::garbage::DeadSpaces;
+use crate::layout::ROOT_KEY;
 use crate::options::{Options, Shared};
 use crate::rocks::{Access, Rocks};
 use crate::root::Root;
+use crate::row::Column;
 use crate::store::Store;
 
 /// With more files it stays open: a reader would wait for each, and beside them the half megabyte hardly counts.
@@ -44,7 +46,9 @@ impl Store {
             let is_learning = core.options.background && core.learns_keys();
             // Asked here, where no end of the store comes between this and the flush.
             let is_wanted = !is_learning && !core.signal.is_stopping();
-            let writes = core.rocks.figure(|it| (is_wanted && may_close(it)).then(|| it.writes()));
+            let writes = core
+                .rocks
+                .figure(|it| (is_wanted && core.rocks.may_close(it)).then(|| it.writes()));
             let Some(writes) = writes.flatten() else { return Ok(()) };
             core.with_room(|| core.rocks.flush())?;
             core.rocks.close_after(writes, core.next_deadline()?)
@@ -63,8 +67,9 @@ impl Store {
     }
 }
 
-fn may_close(rocks: &Rocks) -> bool {
-    !rocks.has_work() && rocks.files().count() <= FILES_MAX
+/// Not [`Rocks::persisted_root`], which may be an older one for a moment after a flush has returned.
+fn root_of(rocks: &Rocks) -> Result<Option<Vec<u8>>> {
+    Ok(rocks.get(Column::System, ROOT_KEY)?.map(|root| root.to_vec()))
 }
 
 /// A database that is opened when it is needed.
@@ -218,7 +223,7 @@ impl LazyRocks {
         }
         let Self { remains, options, shared, dead, .. } = self;
         let rocks = Arc::new(Rocks::open(&remains.dir, access, options, shared, dead)?);
-        if rocks.persisted_root()? != self.left.load().root {
+        if root_of(&rocks)? != self.left.load().root {
             return Err(damaged("root row", "it has changed while the store was idle"));
         }
         match access {
@@ -230,10 +235,15 @@ impl LazyRocks {
         Ok(rocks)
     }
 
+    fn may_close(&self, rocks: &Rocks) -> bool {
+        let is_busy = self.options.background && rocks.has_work();
+        !is_busy && rocks.files().count() <= FILES_MAX
+    }
+
     /// Closes it if it has had no more than so many writes, which are flushed.
     fn close_after(&self, writes: u64, next_deadline: Option<Millis>) -> Result<()> {
         let _changing = self.orders.lock();
-        let left = |it: &Rocks| may_close(it).then(|| Left::of(it, next_deadline));
+        let left = |it: &Rocks| self.may_close(it).then(|| Left::of(it, next_deadline));
         let Some(left) = self.figure(left).flatten() else { return Ok(()) };
         self.left.store(Arc::new(left?));
         // Taken away first: then nobody comes to hold it.
@@ -249,7 +259,7 @@ impl Left {
     fn of(rocks: &Rocks, next_deadline: Option<Millis>) -> Result<Self> {
         Ok(Self {
             next_deadline,
-            root: rocks.persisted_root()?,
+            root: root_of(rocks)?,
             file_bytes: rocks.file_bytes(),
             user_file_bytes: rocks.user_file_bytes(),
             engine: EngineStats { reader_bytes: 0, ..EngineStats::of(rocks) },
@@ -375,6 +385,21 @@ mod tests {
         assert!(get(&store).is_err_and(|error| error.is_fault()));
         drop(dir);
         assert!(store.core.rocks.writable().is_err());
+    }
+
+    #[test]
+    fn a_flush_of_rocksdb_itself_does_not_confuse_it() {
+        let dir = tempfile::tempdir().expect("creates");
+        let options = Options { background: false, memtable_bytes: 64 << 10, ..Options::default() };
+        let store = Store::open(dir.path(), &options, &Shared::new(8 << 20)).expect("opens");
+        for value in 0..4 {
+            let mut txn = store.begin();
+            txn.set_string(b"large", &vec![value; 100_000], None).expect("sets");
+            store.commit(txn, Bytes::new()).and_then(|_| store.drain()).expect("drains");
+            set(&store, value);
+            store.suspend().expect("suspends");
+            assert_eq!(get(&store), Ok(value));
+        }
     }
 
     #[test]
