@@ -454,8 +454,9 @@ impl Cluster {
 
     /// Waits for a leader.
     pub fn await_leader(&self) -> usize {
-        self.wait_for("a leader", |c| c.leader().is_some());
-        self.leader().unwrap()
+        let found = std::cell::Cell::new(0);
+        self.wait_for("a leader", |it| it.leader().inspect(|at| found.set(*at)).is_some());
+        found.get()
     }
 
     /// Fails unless every replica has the same state at one log index.
