@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use crate::core::Core;
 use crate::error::Result;
+use crate::foreign::beside;
 use crate::rocks::FIRST_BYTES;
 use crate::row::Column;
 
@@ -21,11 +22,15 @@ const PERIOD: Duration = Duration::from_secs(120);
 /// After a compaction has failed. RocksDB takes as long to notice that there is room again.
 const RETRY: Duration = Duration::from_secs(5);
 /// Between two looks at what is waited for.
-const PAUSE: Duration = Duration::from_millis(50);
+pub(crate) const PAUSE: Duration = Duration::from_millis(50);
 /// About so much is compacted at once.
 const PART_BYTES: u64 = 128 << 20;
 /// The same of foreign rows, of which only those at the edges of a part are written again.
 const FOREIGN_PART_BYTES: u64 = 1 << 30;
+/// Foreign rows are left to ordinary compactions if a store has so many times as much of its own, with which they share files.
+const OWN_PER_FOREIGN: u64 = 8;
+/// Estimates of bytes go by blocks, and may be off by so much.
+const ESTIMATE_ERROR: u64 = 64 << 10;
 
 /// How many rows were deleted since the last collection, of each column that users fill.
 #[derive(Default)]
@@ -77,27 +82,41 @@ fn collect(core: &Core, columns: &[Column], is_stopping: impl Fn() -> bool) -> R
     compact(core, columns, core.rocks.readable()?.parts(FIRST_BYTES, PART_BYTES), is_stopping)
 }
 
-/// The same for the slots that were given away. Their rows are deleted already, unless those were all slots.
-fn collect_foreign(core: &Core, is_stopping: impl Fn() -> bool) -> Result<()> {
-    let own = core.only_slots.lock().clone();
+/// The same for the slots that were given away, if the store is settled.
+pub(crate) fn collect_foreign(core: &Core, is_stopping: impl Fn() -> bool) -> Result<()> {
+    let Some(own) = core.settled_slots() else { return Ok(()) };
+    core.drain()?;
+    if core.has_rows_beside(&own)? {
+        core.delete_beside(&own, &is_stopping)?;
+        compact_beside(core, &own, &is_stopping)?;
+    } else if excess_beside(core, Column::Meta, &own) > Some(ESTIMATE_ERROR) {
+        // It was stopped between the two.
+        compact_beside(core, &own, &is_stopping)?;
+    }
+    if !is_stopping() {
+        *core.only_slots.lock() = own;
+    }
+    Ok(())
+}
+
+/// By how many bytes files have more under other slots than may stay; none if they have less.
+fn excess_beside(core: &Core, column: Column, own: &Range<u16>) -> Option<u64> {
+    let bytes = |slots: &Range<u16>| core.rocks.figure(|it| it.file_bytes_in(column, slots));
+    beside(own).iter().map(bytes).sum::<Option<u64>>()?.checked_sub(bytes(own)? / OWN_PER_FOREIGN)
+}
+
+/// Compacts the columns in whose files much is left of other slots.
+fn compact_beside(core: &Core, own: &Range<u16>, is_stopping: impl Fn() -> bool) -> Result<()> {
     expose_garbage(core, &is_stopping)?;
     // A compaction would write again all that they see, and no other would follow.
-    let are_readers_left = core.held.so_far();
-    while are_readers_left() {
-        if is_stopping() {
-            return Ok(());
-        }
-        std::thread::sleep(PAUSE);
-    }
-    if own.is_empty() {
-        core.with_room(|| COLUMNS.into_iter().try_for_each(|it| core.rocks.writable()?.clear(it)))?;
-        core.flush()?;
-    }
-    core.deleted.clear(&COLUMNS);
+    core.await_readers(&is_stopping);
+    let has_excess = |column: &Column| excess_beside(core, *column, own).is_some();
+    let columns = Vec::from_iter(COLUMNS.into_iter().filter(has_excess));
+    core.deleted.clear(&columns);
     let sides = [0..own.start.div_ceil(256) as u8, (own.end / 256) as u8..FIRST_BYTES.end];
     let rocks = core.rocks.readable()?;
     let parts = sides.into_iter().flat_map(|side| rocks.parts(side, FOREIGN_PART_BYTES));
-    compact(core, &COLUMNS, parts, is_stopping)
+    compact(core, &columns, parts, is_stopping)
 }
 
 /// One part at a time.
@@ -175,7 +194,7 @@ impl Collector {
         let keys = core.read().root.keys();
         self.is_running()
             || core.collections_asked.load(Ordering::Relaxed) > 0
-            || core.foreign_to_collect.load(Ordering::Relaxed) > 0
+            || core.are_foreign_rows_due()
             || are_many_dead(core, keys)
             || !core.deleted.due(core, keys).is_empty()
     }
@@ -189,6 +208,9 @@ impl Collector {
         if self.is_running() {
             return;
         }
+        if core.are_foreign_rows_due() {
+            return self.start(core, |core, is_stopping| collect_foreign(core, is_stopping));
+        }
         let keys = core.read().root.keys();
         // While somebody reads the dead keys, they cannot go.
         let are_many_dead = are_many_dead(core, keys) && !core.are_dead_spaces_held();
@@ -196,33 +218,32 @@ impl Collector {
         let columns = if has_rested { core.deleted.due(core, keys) } else { Vec::new() };
         let asked = core.collections_asked.load(Ordering::Relaxed);
         let is_all_due = are_many_dead || asked > 0;
-        // Once, when the last of them is deleted.
-        let foreign = if core.has_foreign_rows() {
-            0
-        } else {
-            core.foreign_to_collect.load(Ordering::Relaxed)
-        };
-        if !is_all_due && foreign == 0 && columns.is_empty() {
+        if !is_all_due && columns.is_empty() {
             return;
         }
         self.begun = Some(Instant::now());
+        self.start(core, move |core, is_stopping| {
+            let collected = match is_all_due {
+                true => collect_all(core, is_stopping),
+                false => collect(core, &columns, is_stopping),
+            };
+            core.collections_asked.fetch_sub(asked, Ordering::Relaxed);
+            collected
+        });
+    }
+
+    fn start(
+        &mut self,
+        core: &Arc<Core>,
+        collect: impl FnOnce(&Core, &dyn Fn() -> bool) -> Result<()> + Send + 'static,
+    ) {
         let (core, is_stopping) = (core.clone(), self.is_stopping.clone());
         let thread = std::thread::Builder::new().name("talus-collect".into()).spawn(move || {
-            let is_stopping = || is_stopping.load(Ordering::Relaxed);
-            let collected = match is_all_due {
-                true if foreign > 0 => collect_foreign(&core, is_stopping)
-                    .and_then(|()| collect_all(&core, is_stopping)),
-                true => collect_all(&core, is_stopping),
-                false if foreign > 0 => collect_foreign(&core, is_stopping),
-                false => collect(&core, &columns, is_stopping),
-            };
-            core.foreign_to_collect.fetch_sub(foreign, Ordering::Relaxed);
-            core.collections_asked.fetch_sub(asked, Ordering::Relaxed);
-            if let Err(error) = collected {
+            if let Err(error) = collect(&core, &|| is_stopping.load(Ordering::Relaxed)) {
                 core.fail(&error);
             }
         });
-        // Without a thread, ordinary compactions will do it.
+        // Without a thread it stays due.
         self.thread = thread.ok();
     }
 }

@@ -143,10 +143,8 @@ pub(crate) struct Core {
     /// Threads of all stores that wait for room on the disk.
     pub awaiting_room: Arc<AtomicU64>,
     pub cursors: Cursors,
-    /// No key of other slots than these is left in RocksDB.
+    /// The rows of all other slots than these are collected.
     pub only_slots: Mutex<Range<u16>>,
-    /// Batches of foreign rows that were deleted, and not compacted away since.
-    pub foreign_to_collect: AtomicU64,
     /// For what goes through all rows: to learn keys, to count and delete foreign ones, to collect garbage.
     pub turns: Turns,
     open: Open,
@@ -192,7 +190,6 @@ impl Core {
             awaiting_room: shared.awaiting_room.clone(),
             cursors: Cursors::default(),
             only_slots: Mutex::new(0..SLOTS),
-            foreign_to_collect: AtomicU64::new(0),
             turns: shared.turns.clone(),
             open: shared.open(),
             held: Held::default(),

@@ -34,7 +34,7 @@ pub(crate) struct DeadValues {
     pub pending: AtomicU64,
     freed: AtomicU64,
     /// Held while one is counted as freed: drains and collections may both have been at it.
-    pub finishing: Mutex<()>,
+    finishing: Mutex<()>,
 }
 
 impl DeadValues {
@@ -69,6 +69,16 @@ impl Core {
         let home = row.key().first_chunk().filter(|_| self.dead_values.pending.load(Relaxed) > 0);
         let death = home.map(|home| Home::of(home).death());
         death.is_some_and(|key| dirty.get(Column::System, hash(&key), &key).is_some())
+    }
+
+    /// Has the rows of a value deleted, outside of any transaction. To do so again changes nothing.
+    pub fn bury(&self, home: &Home) -> Result<()> {
+        let (rocks, _alone) = (self.rocks.writable()?, self.dead_values.finishing.lock());
+        if rocks.get(Column::System, &home.death())?.is_none() {
+            rocks.put(Column::System, &home.death(), b"")?;
+            self.dead_values.pending.fetch_add(1, Relaxed);
+        }
+        Ok(())
     }
 
     /// Deletes the rows of all values that are dead in RocksDB, or of some if it `must_stop`.

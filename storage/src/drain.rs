@@ -143,8 +143,7 @@ fn run(core: &Arc<Core>) {
         }
         core.signal.room.notify_all();
         let is_urgent = || core.signal.is_urgent();
-        let deleted =
-            core.delete_foreign(is_urgent).and_then(|()| core.delete_dead_values(is_urgent));
+        let deleted = core.delete_dead_values(is_urgent);
         if let Err(error) = deleted.and_then(|()| core.learn_keys(&mut next_key, is_urgent)) {
             tracing::error!(%error, "housekeeping of the store failed");
             return core.fail(&error);
@@ -170,6 +169,7 @@ impl Core {
         // A split or a move is not over until it is known that none are left.
         if self.has_foreign_rows() {
             options.drain_after = options.idle_after;
+            options.look_after = options.look_after.min(options.idle_after);
         }
         options
     }

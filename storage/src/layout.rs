@@ -24,6 +24,9 @@ pub(crate) const FORMAT_KEY: &[u8] = b"f";
 /// System row: log time, spaces, counters and the applied record.
 pub(crate) const ROOT_KEY: &[u8] = b"r";
 
+/// System row: the slots whose keys still have their large values, after a split.
+pub(crate) const UNBURIED_KEY: &[u8] = b"u";
+
 /// Tag of the rows that list keys by deadline.
 pub(crate) const EXPIRY_TAG: u8 = b'e';
 

@@ -42,6 +42,7 @@ mod error;
 mod expiry;
 mod fetch;
 mod filter;
+mod foreign;
 mod garbage;
 mod header;
 mod keys;

@@ -204,6 +204,13 @@ impl Rocks {
         rows
     }
 
+    /// Whether a column that users fill has a row under these slots.
+    pub fn has_rows(&self, column: Column, slots: &Range<u16>) -> Result<bool> {
+        let [from, until] = bounds(slots);
+        let rows = self.rows_by(reads_of_much(), column, &from, Some(&until));
+        Ok(rows.status().map(|()| rows.valid())?)
+    }
+
     /// The state as it is now.
     pub fn snapshot(&self) -> Snapshot<'_> {
         self.db.snapshot()
@@ -224,11 +231,14 @@ impl Rocks {
         Ok(self.db.write_opt(batch, &self.writes)?)
     }
 
+    /// Writes one row.
+    pub fn put(&self, column: Column, key: &[u8], value: &[u8]) -> Result<()> {
+        Ok(self.db.put_cf_opt(self.family(column), key, value, &self.writes)?)
+    }
+
     /// Writes the row that names the format. To do so again changes nothing.
     pub fn write_format(&self) -> Result<()> {
-        let mut batch = WriteBatch::default();
-        batch.put_cf(self.family(Column::System), FORMAT_KEY, FORMAT.to_be_bytes());
-        self.write(batch)
+        self.put(Column::System, FORMAT_KEY, &FORMAT.to_be_bytes())
     }
 
     /// Brings everything that was written to disk, all column families at one point.
@@ -262,9 +272,9 @@ impl Rocks {
         rows.step_by(width.into()).map(move |start| start..end.min(start + width))
     }
 
-    /// Deletes all rows of a column that users fill. Most of its files are given up unread, so snapshots lose them, too.
-    pub fn clear(&self, column: Column) -> Result<()> {
-        let (family, from, until) = (self.family(column), [FIRST_BYTES.start], [FIRST_BYTES.end]);
+    /// Deletes the rows under some slots. Most of their files are given up unread, so snapshots lose them, too.
+    pub fn clear(&self, column: Column, slots: &Range<u16>) -> Result<()> {
+        let (family, [from, until]) = (self.family(column), bounds(slots));
         self.db.delete_file_in_range_cf(family, from, until)?;
         // Afterwards: rows may have come back whose deletions were in those files.
         Ok(self.db.delete_range_cf_opt(family, from, until, &self.writes)?)
@@ -324,6 +334,12 @@ impl Rocks {
             [0]
     }
 
+    /// The same under some slots.
+    pub fn file_bytes_in(&self, column: Column, slots: &Range<u16>) -> u64 {
+        let [from, until] = bounds(slots);
+        self.file_bytes_between(column, &from, &until)
+    }
+
     /// Bytes of all table files.
     pub fn file_bytes(&self) -> u64 {
         self.property("rocksdb.total-sst-files-size")
@@ -364,6 +380,11 @@ impl Rocks {
         }
         check(found.as_deref())
     }
+}
+
+/// What the rows under some slots lie between. No row has so short a key, so it is the same whether they are included.
+fn bounds(slots: &Range<u16>) -> [[u8; 2]; 2] {
+    [slots.start, slots.end].map(u16::to_be_bytes)
 }
 
 /// The format of a directory that cannot be opened, if that is the reason: others may have other column

@@ -2,22 +2,18 @@
 //!
 //! Both sides of a split begin with all rows. Those of the other side are *foreign*: nothing reads or changes them any
 //! more, so they can be counted at leisure. An entry then takes them out of the counts, which *settles* the store, and
-//! each replica deletes them in its own time.
+//! each replica [deletes](crate::foreign) them in its own time.
 //!
 //! Invariants
 //! * No answer depends on a foreign row. A foreign key is absent, and its lookup is noted ([`crate::Steps::met_foreign`]).
 //! * Until it is settled, the counts of a store are too high, never too low.
-//! * Rows are deleted after the root row that gives them up was written, as in [`crate::dead`].
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::{Duration, Instant};
-
-use rocksdb::{DBRawIterator, WriteBatch};
 
 use crate::collect::COLUMNS;
-use crate::core::{Core, Counters};
+use crate::core::Core;
 use crate::error::Result;
 use crate::header::Entry;
 use crate::layout::{RowKey, slot_in, space_in};
@@ -30,11 +26,6 @@ use crate::snapshot::Snapshot;
 use crate::store::Store;
 use crate::txn::Txn;
 use crate::view::View;
-
-/// Drains wait no longer than this for a batch of foreign keys.
-const TURN: Duration = Duration::from_millis(200);
-/// Less may be an error of the estimate, which goes by blocks.
-const REMAINS_BYTES_MIN: u64 = 64 << 10;
 
 /// First slots and ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -79,9 +70,8 @@ impl Store {
 
     /// Whether its files may still hold foreign rows, and it has the room to get rid of them.
     pub fn has_foreign_rows(&self) -> bool {
-        let Core { foreign_to_collect, collections_wait, .. } = &*self.core;
-        self.core.has_foreign_rows()
-            || (foreign_to_collect.load(Relaxed) > 0 && !collections_wait.load(Relaxed))
+        let may_collect = !self.core.collections_wait.load(Relaxed);
+        !self.is_settled() || (self.core.has_foreign_rows() && may_collect)
     }
 
     /// What its counts have of foreign keys, for [`Txn::settle`]. Reads them all, unless there are no others.
@@ -107,18 +97,14 @@ fn encode<'s>(spaces: impl Iterator<Item = &'s Space>) -> Vec<u8> {
     counts
 }
 
-/// The rows of `meta` in some slots.
-fn rows_of<'s>(snapshot: &'s Snapshot<'_>, slots: &Range<u16>) -> DBRawIterator<'s> {
-    let [from, until] = [slots.start, slots.end].map(|slot| RowKey::slot(slot, 0));
-    snapshot.rows(Column::Meta, from.bytes(), Some(until.bytes()))
-}
-
 fn count(
     snapshot: &Snapshot<'_>,
     slots: Range<u16>,
     spaces: &mut BTreeMap<u32, Space>,
 ) -> Result<()> {
-    let (mut rows, mut polite) = (rows_of(snapshot, &slots), Polite::default());
+    let mut rows =
+        snapshot.rows(Column::Meta, &slots.start.to_be_bytes(), Some(&slots.end.to_be_bytes()));
+    let mut polite = Polite::default();
     while let Some((key, value)) = rows.item() {
         polite.pass(value);
         let id = space_in(key);
@@ -191,32 +177,14 @@ impl Txn<'_> {
 }
 
 impl Core {
-    /// Deletes the foreign rows that no count includes, or some if it `must_stop`; then has them compacted away.
-    pub fn delete_foreign(&self, must_stop: impl Fn() -> bool) -> Result<()> {
-        while self.has_foreign_rows() && !must_stop() {
-            let snapshot = Snapshot::new(self)?;
-            let root = &snapshot.published.root;
-            let Some(Share { own, .. }) = root.share.filter(|_| root.is_settled()) else { break };
-            let foreign = [0..own[0], own[1]..SLOTS];
-            // Then the collection drops all rows unread.
-            let keeps_nothing = root.slots().is_empty();
-            let is_left = |slots: &&Range<u16>| !keeps_nothing && rows_of(&snapshot, slots).valid();
-            if let Some(slots) = foreign.iter().find(is_left) {
-                self.with_room(|| self.delete_some(&snapshot, slots, &must_stop))?;
-            } else {
-                foreign.iter().try_for_each(|slots| rows_of(&snapshot, slots).status())?;
-                let has_remains = match keeps_nothing {
-                    true => {
-                        rows_of(&snapshot, &foreign[1]).valid() || self.rocks.user_file_bytes() > 0
-                    }
-                    false => foreign.iter().any(|slots| self.has_remains_of(slots)),
-                };
-                Counters::add(&self.foreign_to_collect, has_remains.into());
-                *self.only_slots.lock() = root.slots();
-                break;
-            }
-        }
-        Ok(())
+    /// Its slots, if it is settled.
+    pub fn settled_slots(&self) -> Option<Range<u16>> {
+        Some(&self.read().root).filter(|root| root.is_settled()).map(Root::slots)
+    }
+
+    /// Whether there are foreign rows that may go now.
+    pub fn are_foreign_rows_due(&self) -> bool {
+        self.has_foreign_rows() && self.settled_slots().is_some()
     }
 
     pub fn has_foreign_rows(&self) -> bool {
@@ -224,59 +192,15 @@ impl Core {
         *self.only_slots.lock() != slots
     }
 
-    /// Whether files have much of these slots, as after a stop between a deletion and its collection.
-    fn has_remains_of(&self, slots: &Range<u16>) -> bool {
-        self.rocks.figure(|it| file_bytes_in(it, Column::Meta, slots)) >= Some(REMAINS_BYTES_MIN)
-    }
-
     /// Bytes of the files that users fill, without foreign rows. While there are such, it is an estimate.
     pub fn own_file_bytes(&self) -> u64 {
-        if !self.has_foreign_rows() && self.foreign_to_collect.load(Relaxed) == 0 {
+        if !self.has_foreign_rows() {
             return self.rocks.user_file_bytes();
         }
         let own = self.read().root.slots();
-        let of = |it: &Rocks| COLUMNS.iter().map(|column| file_bytes_in(it, *column, &own)).sum();
+        let of = |it: &Rocks| COLUMNS.iter().map(|column| it.file_bytes_in(*column, &own)).sum();
         self.rocks.figure(of).unwrap_or_else(|| self.rocks.user_file_bytes())
     }
-
-    /// Deletes the first keys of some slots. Large values are buried: their rows may lie
-    /// under any slot.
-    fn delete_some(
-        &self,
-        snapshot: &Snapshot<'_>,
-        slots: &Range<u16>,
-        must_stop: impl Fn() -> bool,
-    ) -> Result<()> {
-        let Some(_turn) = self.turns.take(must_stop) else { return Ok(()) };
-        let [from, until] = [slots.start, slots.end].map(|slot| RowKey::slot(slot, 0));
-        let mut rows = rows_of(snapshot, slots);
-        let (mut batch, mut polite) = (WriteBatch::default(), Polite::default());
-        let (rocks, begun) = (self.rocks.writable()?, Instant::now());
-        while let Some((key, value)) = rows.item() {
-            let home = Entry::decode(value)?.body.home();
-            if let Some(home) = home.filter(|_| !snapshot.published.root.is_dead(space_in(key))) {
-                batch.put_cf(rocks.family(Column::System), home.death(), b"");
-            }
-            let has_yielded = polite.pass(value);
-            rows.next();
-            if has_yielded && begun.elapsed() > TURN {
-                break;
-            }
-        }
-        rows.status()?;
-        let (buried, end) = (batch.len() as u64, rows.key().unwrap_or(until.bytes()));
-        batch.delete_range_cf(rocks.family(Column::Meta), from.bytes(), end);
-        let _alone = self.dead_values.finishing.lock();
-        rocks.write(batch)?;
-        Counters::add(&self.dead_values.pending, buried);
-        Counters::add(&self.foreign_to_collect, 1);
-        Ok(())
-    }
-}
-
-fn file_bytes_in(rocks: &Rocks, column: Column, slots: &Range<u16>) -> u64 {
-    let [from, until] = [slots.start, slots.end].map(|slot| RowKey::slot(slot, 0));
-    rocks.file_bytes_between(column, from.bytes(), until.bytes())
 }
 
 /// Whether a row of `meta` is of a slot that a state does not serve.

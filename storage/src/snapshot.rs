@@ -98,15 +98,15 @@ impl Drop for Snapshot<'_> {
 #[derive(Default)]
 pub(crate) struct Held(Mutex<Vec<Arc<[u32]>>>);
 
-impl Held {
-    /// What tells whether any snapshot is left of those that there are now.
-    pub fn so_far(&self) -> impl Fn() -> bool {
-        let held = Vec::from_iter(self.0.lock().iter().map(Arc::downgrade));
-        move || held.iter().any(|spaces| spaces.strong_count() > 0)
-    }
-}
-
 impl Core {
+    /// Waits for the end of the snapshots that there are now, unless it `is_stopping`.
+    pub fn await_readers(&self, is_stopping: impl Fn() -> bool) {
+        let held = Vec::from_iter(self.held.0.lock().iter().map(Arc::downgrade));
+        while held.iter().any(|spaces| spaces.strong_count() > 0) && !is_stopping() {
+            std::thread::sleep(crate::collect::PAUSE);
+        }
+    }
+
     /// Whether some snapshot sees a space that is dead.
     pub fn are_dead_spaces_held(&self) -> bool {
         let held = self.held.0.lock().concat();

@@ -138,7 +138,7 @@ impl Store {
             rocks_reads: count(&core.counters.rocks_reads),
             drained_rows: count(&core.counters.drained_rows),
             expired: count(&core.counters.expired),
-            is_compacting: count(&core.collections_asked) + count(&core.foreign_to_collect) > 0,
+            is_compacting: count(&core.collections_asked) > 0 || core.are_foreign_rows_due(),
             ..Stats::default()
         };
         let published = core.read();
