@@ -395,8 +395,9 @@ settings! {
         /// the tightest limit of a control group that this process is in; otherwise at least 32mb.
         memory_bytes: Bytes = "0" .within(0, 64 * 1024 * GB);
         /// Changes are in the log at once; the disk store gets them in bulk, no later than this.
+        /// Shards that have closed their files take turns, and may be later.
         drain_after_ms: Millis = "5000" .within(10, 60_000);
-        /// Size of one write buffer of the disk store, which becomes one file.
+        /// Size of one write buffer of the disk store, which becomes one file. Many shards have smaller ones.
         memtable_bytes: Bytes = "32mb" .within(MB, 4 * GB);
         /// Strings up to this length are kept with their key, longer ones in chunks.
         inline_bytes_max: Bytes = "64kb" .within(64, storage::INLINE_BYTES_MAX);

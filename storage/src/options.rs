@@ -53,8 +53,10 @@ pub struct Options {
     pub background: bool,
     /// Whether it waits when its disk is full. If not, that is a fault.
     pub waits_for_room: bool,
-    /// Size of one memtable.
+    /// Size of one memtable, while [`Budget::memtables`] has room for two of each store.
     pub memtable_bytes: usize,
+    /// How many stores share that budget; at least one.
+    pub stores: usize,
     /// Whether it is [being loaded](crate::Store::open_for_loading): writes are cheap then, and reads are not.
     pub is_loading: bool,
 }
@@ -70,8 +72,17 @@ impl Default for Options {
             background: true,
             waits_for_room: true,
             memtable_bytes: 32 * MIB,
+            stores: 1,
             is_loading: false,
         }
+    }
+}
+
+impl Options {
+    /// Size of one memtable beside those of the other stores.
+    pub(crate) fn memtable_bytes_within(&self, budget: Budget) -> usize {
+        let of_all = self.memtable_bytes.max(budget.memtables / 2);
+        (of_all / self.stores).max(MIB).min(self.memtable_bytes)
     }
 }
 

@@ -489,9 +489,10 @@ fn family(
     let is_read_by_row = name == Column::Meta.name() || has_pages;
     let block_bytes = if is_read_by_row { 4 << 10 } else { 8 << 10 };
     family.set_block_based_table_factory(&blocks(shared, block_bytes));
-    family.set_write_buffer_size(options.memtable_bytes);
+    let memtable_bytes = options.memtable_bytes_within(shared.budget());
+    family.set_write_buffer_size(memtable_bytes);
     // The first block is taken at once, and most stores may be idle.
-    family.set_arena_block_size((options.memtable_bytes / 32).clamp(4 << 10, 1 << 20));
+    family.set_arena_block_size((memtable_bytes / 32 / options.stores).clamp(4 << 10, 1 << 20));
     family.set_max_write_buffer_number(4);
     if is_read_by_row {
         family.set_memtable_prefix_bloom_ratio(0.02);
@@ -506,7 +507,8 @@ fn family(
     family.set_compression_type(upper);
     family.set_level_compaction_dynamic_level_bytes(true);
     family.set_target_file_size_base(32 << 20);
-    // Every few flushes rewrite the first level, so it is small where they are.
+    // Every few flushes rewrite the first level, so it is small where they are. But not by the number of stores:
+    // a child would begin by pushing its parent's rows down.
     let flushed = options.memtable_bytes.min(shared.budget().memtables / 2).max(1 << 20);
     family.set_max_bytes_for_level_base(8 * flushed as u64);
     family.add_compact_on_deletion_collector_factory(1024, 512, 0.5);

@@ -35,8 +35,6 @@ const CLOSE_MAX: Duration = Duration::from_secs(10);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// Once it has no keys, the system shard keeps one part in so many of the log that it did.
 const SYSTEM_LOG_PART: usize = 64;
-/// No store has smaller memtables.
-const MEMTABLE_BYTES_MIN: usize = 1 << 20;
 
 /// See the module. It is that of one life.
 pub struct Host {
@@ -220,12 +218,9 @@ impl Host {
         Ok(())
     }
 
-    /// The more stores, the smaller their memtables.
     fn home(&self, dir: PathBuf) -> Home {
-        let mut options = store_options(&self.live.config());
         let stores = self.roster.running().len().clamp(1, SLOTS.into());
-        options.memtable_bytes =
-            (options.memtable_bytes / stores).max(MEMTABLE_BYTES_MIN.min(options.memtable_bytes));
+        let options = storage::Options { stores, ..store_options(&self.live.config()) };
         crate::config::files::provide_for_stores(&self.live.config(), stores);
         Home::new(dir, options, self.shared.clone())
     }
