@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 
 use crate::core::Core;
 use crate::error::Result;
-use crate::foreign::beside;
 use crate::rocks::FIRST_BYTES;
 use crate::row::Column;
 
@@ -25,12 +24,6 @@ const RETRY: Duration = Duration::from_secs(5);
 pub(crate) const PAUSE: Duration = Duration::from_millis(50);
 /// About so much is compacted at once.
 const PART_BYTES: u64 = 128 << 20;
-/// The same of foreign rows, of which only those at the edges of a part are written again.
-const FOREIGN_PART_BYTES: u64 = 1 << 30;
-/// Foreign rows are left to ordinary compactions if a store has so many times as much of its own, with which they share files.
-const OWN_PER_FOREIGN: u64 = 8;
-/// Estimates of bytes go by blocks, and may be off by so much.
-const ESTIMATE_ERROR: u64 = 64 << 10;
 
 /// How many rows were deleted since the last collection, of each column that users fill.
 #[derive(Default)]
@@ -49,7 +42,8 @@ impl Deleted {
         place.into_iter().for_each(|place| _ = self.0[place].fetch_add(rows, Ordering::Relaxed));
     }
 
-    fn clear(&self, columns: &[Column]) {
+    /// Forgets those of some columns.
+    pub fn clear(&self, columns: &[Column]) {
         let all = self.0.iter().zip(USERS);
         let those = all.filter(|(_, (column, _))| columns.contains(column));
         those.for_each(|(rows, _)| rows.store(0, Ordering::Relaxed));
@@ -82,45 +76,8 @@ fn collect(core: &Core, columns: &[Column], is_stopping: impl Fn() -> bool) -> R
     compact(core, columns, core.rocks.readable()?.parts(FIRST_BYTES, PART_BYTES), is_stopping)
 }
 
-/// The same for the slots that were given away, if the store is settled.
-pub(crate) fn collect_foreign(core: &Core, is_stopping: impl Fn() -> bool) -> Result<()> {
-    let Some(own) = core.settled_slots() else { return Ok(()) };
-    core.drain()?;
-    if core.has_rows_beside(&own)? {
-        core.delete_beside(&own, &is_stopping)?;
-        compact_beside(core, &own, &is_stopping)?;
-    } else if excess_beside(core, Column::Meta, &own) > Some(ESTIMATE_ERROR) {
-        // It was stopped between the two.
-        compact_beside(core, &own, &is_stopping)?;
-    }
-    if !is_stopping() {
-        *core.only_slots.lock() = own;
-    }
-    Ok(())
-}
-
-/// By how many bytes files have more under other slots than may stay; none if they have less.
-fn excess_beside(core: &Core, column: Column, own: &Range<u16>) -> Option<u64> {
-    let bytes = |slots: &Range<u16>| core.rocks.figure(|it| it.file_bytes_in(column, slots));
-    beside(own).iter().map(bytes).sum::<Option<u64>>()?.checked_sub(bytes(own)? / OWN_PER_FOREIGN)
-}
-
-/// Compacts the columns in whose files much is left of other slots.
-fn compact_beside(core: &Core, own: &Range<u16>, is_stopping: impl Fn() -> bool) -> Result<()> {
-    expose_garbage(core, &is_stopping)?;
-    // A compaction would write again all that they see, and no other would follow.
-    core.await_readers(&is_stopping);
-    let has_excess = |column: &Column| excess_beside(core, *column, own).is_some();
-    let columns = Vec::from_iter(COLUMNS.into_iter().filter(has_excess));
-    core.deleted.clear(&columns);
-    let sides = [0..own.start.div_ceil(256) as u8, (own.end / 256) as u8..FIRST_BYTES.end];
-    let rocks = core.rocks.readable()?;
-    let parts = sides.into_iter().flat_map(|side| rocks.parts(side, FOREIGN_PART_BYTES));
-    compact(core, &columns, parts, is_stopping)
-}
-
 /// One part at a time.
-fn compact(
+pub(crate) fn compact(
     core: &Core,
     columns: &[Column],
     parts: impl Iterator<Item = Range<u8>>,
@@ -169,7 +126,7 @@ fn wait_for_room(core: &Core, at_least: Duration, is_stopping: impl Fn() -> bool
 }
 
 /// Lets compactions know of all that was deleted so far.
-fn expose_garbage(core: &Core, is_stopping: impl Fn() -> bool) -> Result<()> {
+pub(crate) fn expose_garbage(core: &Core, is_stopping: impl Fn() -> bool) -> Result<()> {
     core.drain()?;
     core.delete_dead_values(is_stopping)?;
     core.flush()?;
@@ -209,7 +166,7 @@ impl Collector {
             return;
         }
         if core.are_foreign_rows_due() {
-            return self.start(core, |core, is_stopping| collect_foreign(core, is_stopping));
+            return self.start(core, |core, is_stopping| core.collect_foreign(is_stopping));
         }
         let keys = core.read().root.keys();
         // While somebody reads the dead keys, they cannot go.

@@ -30,7 +30,8 @@ use crate::dead::DeadValues;
 use crate::drain::Signal;
 use crate::error::{Error, Fault, Result};
 use crate::filter::Filter;
-use crate::layout::BACKLOG_TAG;
+use crate::foreign::noted_slots;
+use crate::layout::{BACKLOG_TAG, UNCOLLECTED_KEY};
 use crate::options::{Open, Options, Shared};
 use crate::overlay::Overlay;
 use crate::polite::Turns;
@@ -38,7 +39,6 @@ use crate::rocks::Looked;
 use crate::root::Root;
 use crate::row::{Column, Row, hash};
 use crate::scan::Cursors;
-use crate::slot::SLOTS;
 use crate::snapshot::Held;
 use crate::steps::Steps;
 use crate::suspend::LazyRocks;
@@ -166,6 +166,7 @@ impl Core {
         Ok(Self {
             id: shared.next_store(),
             dead_values: DeadValues::left_in(&*rocks.readable()?)?,
+            only_slots: Mutex::new(noted_slots(&*rocks.readable()?, UNCOLLECTED_KEY)?),
             rocks,
             cache: shared.rows.clone(),
             usage: shared.usage.clone(),
@@ -189,7 +190,6 @@ impl Core {
             collections_wait: AtomicBool::new(false),
             awaiting_room: shared.awaiting_room.clone(),
             cursors: Cursors::default(),
-            only_slots: Mutex::new(0..SLOTS),
             turns: shared.turns.clone(),
             open: shared.open(),
             held: Held::default(),

@@ -187,7 +187,7 @@ mod tests {
         txn.narrow(if slot < SLOTS / 2 { 0..SLOTS / 2 } else { SLOTS / 2..SLOTS });
         txn.settle(&[]).expect("settles");
         store.commit(txn, Bytes::from_static(b"1")).expect("commits");
-        crate::collect::collect_foreign(&store.core, || false).expect("deletes");
+        store.core.collect_foreign(|| false).expect("deletes");
         store.core.learn_keys(&mut Vec::new(), || false).expect("learns");
         assert_eq!(store.core.read().filter.word_count, before / 2);
         assert!(!lacks(&store, 0) && lacks(&store, 1));

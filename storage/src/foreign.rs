@@ -3,6 +3,7 @@
 //! 1. The large values of foreign keys are [buried](crate::dead): their rows may lie under any slot.
 //! 2. A row notes for which slots that is done, and is flushed.
 //! 3. When older readers have ended, the files that have only foreign keys are dropped. One deletion covers the rest.
+//! 4. Where much of them is left in files, those are compacted. Another row notes the end: without it a restart begins again.
 //!
 //! Invariants
 //! * Nothing goes before the root row that gives it up is written, and no file before that is on disk.
@@ -12,60 +13,57 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use crate::collect::COLUMNS;
+use crate::collect::{COLUMNS, compact, expose_garbage};
 use crate::core::Core;
 use crate::error::{Result, damaged};
 use crate::header::Entry;
-use crate::layout::{UNBURIED_KEY, space_in};
+use crate::layout::{UNBURIED_KEY, UNCOLLECTED_KEY, space_in};
 use crate::polite::Polite;
-use crate::rocks::Rocks;
+use crate::rocks::{FIRST_BYTES, Rocks};
 use crate::row::Column;
 use crate::slot::SLOTS;
 use crate::snapshot::Snapshot;
 
 /// Then other stores get their turn.
 const TURN: Duration = Duration::from_millis(200);
+/// About so much is compacted at once. Only the own rows at the edges of a part are written again.
+const PART_BYTES: u64 = 1 << 30;
+/// Foreign rows are left to ordinary compactions if a column has so many times as much of its own, with which they share files.
+const OWN_PER_FOREIGN: u64 = 8;
 
 /// The slots before and after these.
-pub(crate) fn beside(own: &Range<u16>) -> [Range<u16>; 2] {
+fn beside(own: &Range<u16>) -> [Range<u16>; 2] {
     [0..own.start, own.end..SLOTS]
 }
 
 impl Core {
-    /// Whether a key of other slots than these is not deleted yet. Of a store without slots, whether anything is left.
-    pub fn has_rows_beside(&self, own: &Range<u16>) -> Result<bool> {
-        let rocks = self.rocks.readable()?;
-        let [before, after] = beside(own).map(|slots| rocks.has_rows(Column::Meta, &slots));
-        Ok(before? || after? || (own.is_empty() && rocks.user_file_bytes() > 0))
-    }
-
-    /// Deletes the keys of all other slots, unless it `is_stopping`. A drain has written that it is settled with these.
-    pub fn delete_beside(&self, own: &Range<u16>, is_stopping: impl Fn() -> bool) -> Result<()> {
-        self.bury_beside(own, &is_stopping)?;
-        self.await_readers(&is_stopping);
-        if is_stopping() {
-            return Ok(());
+    /// Gets rid of the foreign rows if the store is settled, unless it `is_stopping`, which then stays so.
+    pub fn collect_foreign(&self, is_stopping: impl Fn() -> bool) -> Result<()> {
+        let Some(own) = self.settled_slots() else { return Ok(()) };
+        self.drain()?;
+        let steps = [Self::bury_beside, Self::delete_beside, Self::compact_beside];
+        let has_data = self.has_rows(Column::Meta)? || self.rocks.user_file_bytes() > 0;
+        for step in steps.iter().take_while(|_| has_data && !is_stopping()) {
+            step(self, &own, &is_stopping)?;
         }
-        let columns = if own.is_empty() { &COLUMNS[..] } else { &[Column::Meta] };
-        for slots in beside(own).iter().filter(|slots| !slots.is_empty()) {
-            let clear = |column: &Column| self.rocks.writable()?.clear(*column, slots);
-            self.with_room(|| columns.iter().try_for_each(clear))?;
+        if !is_stopping() {
+            self.note_slots(UNCOLLECTED_KEY, &own)?;
+            *self.only_slots.lock() = own;
         }
         Ok(())
     }
 
     /// Steps 1 and 2.
     fn bury_beside(&self, own: &Range<u16>, is_stopping: impl Fn() -> bool) -> Result<()> {
-        let rocks = self.rocks.readable()?;
-        if !own.is_empty() && has_large_values(&rocks)? {
-            let unburied = unburied(&rocks)?;
+        if !own.is_empty() && (self.has_rows(Column::Chunks)? || self.has_rows(Column::Pages)?) {
+            let unburied = noted_slots(&*self.rocks.readable()?, UNBURIED_KEY)?;
             self.bury_slots(unburied.start..own.start, &is_stopping)?;
             self.bury_slots(own.end..unburied.end, &is_stopping)?;
         }
         if is_stopping() {
             return Ok(());
         }
-        self.with_room(|| set_unburied(&*self.rocks.writable()?, own))?;
+        self.note_slots(UNBURIED_KEY, own)?;
         self.flush()
     }
 
@@ -98,25 +96,56 @@ impl Core {
         rows.status()?;
         Ok(rows.key().map(<[u8]>::to_vec))
     }
-}
 
-fn has_large_values(rocks: &Rocks) -> Result<bool> {
-    Ok(rocks.has_rows(Column::Chunks, &(0..SLOTS))?
-        || rocks.has_rows(Column::Pages, &(0..SLOTS))?)
-}
+    /// Step 3. A store without slots needs no large value either.
+    fn delete_beside(&self, own: &Range<u16>, is_stopping: impl Fn() -> bool) -> Result<()> {
+        self.await_readers(&is_stopping);
+        let columns = if own.is_empty() { &COLUMNS[..] } else { &[Column::Meta] };
+        for slots in beside(own).iter().filter(|slots| !slots.is_empty() && !is_stopping()) {
+            let clear = |column: &Column| self.rocks.writable()?.clear(*column, slots);
+            self.with_room(|| columns.iter().try_for_each(clear))?;
+        }
+        Ok(())
+    }
 
-/// The slots whose keys still have their large values.
-fn unburied(rocks: &Rocks) -> Result<Range<u16>> {
-    match rocks.get(Column::System, UNBURIED_KEY)?.as_deref() {
-        None => Ok(0..SLOTS),
-        Some(&[a, b, c, d]) => Ok(u16::from_be_bytes([a, b])..u16::from_be_bytes([c, d])),
-        Some(_) => Err(damaged("row of the unburied slots", "its length")),
+    /// Step 4.
+    fn compact_beside(&self, own: &Range<u16>, is_stopping: impl Fn() -> bool) -> Result<()> {
+        expose_garbage(self, &is_stopping)?;
+        // A compaction would write again all that they see, and no other would follow.
+        self.await_readers(&is_stopping);
+        let rocks = self.rocks.readable()?;
+        let columns =
+            Vec::from_iter(COLUMNS.into_iter().filter(|it| has_much_beside(&rocks, *it, own)));
+        self.deleted.clear(&columns);
+        let sides = [0..own.start.div_ceil(256) as u8, (own.end / 256) as u8..FIRST_BYTES.end];
+        let parts = sides.into_iter().flat_map(|side| rocks.parts(side, PART_BYTES));
+        compact(self, &columns, parts, is_stopping)
+    }
+
+    fn has_rows(&self, column: Column) -> Result<bool> {
+        let rocks = self.rocks.readable()?;
+        let rows = rocks.rows(column, &[], None);
+        Ok(rows.status().map(|()| rows.valid())?)
+    }
+
+    fn note_slots(&self, key: &[u8], slots: &Range<u16>) -> Result<()> {
+        let value = [slots.start, slots.end].map(u16::to_be_bytes);
+        self.with_room(|| self.rocks.writable()?.put(Column::System, key, value.as_flattened()))
     }
 }
 
-fn set_unburied(rocks: &Rocks, slots: &Range<u16>) -> Result<()> {
-    let value = [slots.start, slots.end].map(u16::to_be_bytes);
-    rocks.put(Column::System, UNBURIED_KEY, value.as_flattened())
+/// The slots that a system row names; all if there is none.
+pub(crate) fn noted_slots(rocks: &Rocks, key: &[u8]) -> Result<Range<u16>> {
+    match rocks.get(Column::System, key)?.as_deref() {
+        None => Ok(0..SLOTS),
+        Some(&[a, b, c, d]) => Ok(u16::from_be_bytes([a, b])..u16::from_be_bytes([c, d])),
+        Some(_) => Err(damaged("row of slots", "its length")),
+    }
+}
+
+fn has_much_beside(rocks: &Rocks, column: Column, own: &Range<u16>) -> bool {
+    let [before, after] = beside(own).map(|slots| rocks.file_bytes_in(column, &slots));
+    before + after >= rocks.file_bytes_in(column, own) / OWN_PER_FOREIGN
 }
 
 #[cfg(test)]
@@ -129,7 +158,6 @@ mod tests {
     use rand::RngExt;
 
     use super::*;
-    use crate::collect::collect_foreign;
     use crate::{Options, Shared, Store, Txn, slot_of};
 
     /// It has `b`, and not `a`.
@@ -180,8 +208,10 @@ mod tests {
             .writable()
             .and_then(|it| it.put(Column::Meta, &key, &value))
             .expect("writes");
-        collect_foreign(&store.core, || false).expect("collects");
-        assert_eq!(store.core.has_rows_beside(&OWN), Ok(false));
+        store.core.collect_foreign(|| false).expect("collects");
+        assert!(
+            store.snapshot().and_then(|it| it.row(Column::Meta, &key)).expect("reads").is_none()
+        );
         assert!(store.view(0, 0).string(b"b") == Ok(Some(Bytes::from_static(&LARGE))));
     }
 
@@ -194,12 +224,34 @@ mod tests {
         });
         for own in [OWN, slot_of(b"b") + 1..OWN.end] {
             keep(&store, own);
-            collect_foreign(&store.core, || true).expect("stops");
-            collect_foreign(&store.core, || store.values_to_free() > 0).expect("stops");
+            store.core.collect_foreign(|| true).expect("stops");
+            store.core.collect_foreign(|| store.values_to_free() > 0).expect("stops");
             assert!(store.has_foreign_rows());
-            collect_foreign(&store.core, || false).expect("collects");
+            store.core.collect_foreign(|| false).expect("collects");
             assert_eq!((store.take_values_freed(), store.values_to_free()), (1, 0));
         }
+    }
+
+    #[test]
+    fn a_restart_goes_on_until_the_end_is_noted() {
+        let dir = tempfile::tempdir().expect("creates");
+        let restart = |store: Arc<Store>| {
+            store.close().expect("closes");
+            drop(store);
+            open(dir.path())
+        };
+        let store = open(dir.path());
+        write(&store, |txn| txn.set_string(b"a", &LARGE, None));
+        keep(&store, OWN);
+        store
+            .core
+            .collect_foreign(|| store.core.has_rows(Column::Chunks) == Ok(false))
+            .expect("stops");
+        let store = restart(store);
+        assert!(store.has_foreign_rows() && store.core.rocks.user_file_bytes() > 0);
+        store.core.collect_foreign(|| false).expect("collects");
+        assert_eq!(store.core.rocks.user_file_bytes(), 0);
+        assert!(!restart(store).has_foreign_rows());
     }
 
     #[test]
@@ -218,7 +270,7 @@ mod tests {
         }
         let (before, bytes) = (tables(dir.path()), store.stats().live_file_bytes);
         keep(&store, 0..OWN.end - 100);
-        collect_foreign(&store.core, || false).expect("collects");
+        store.core.collect_foreign(|| false).expect("collects");
         let new = tables(dir.path()).into_iter().filter(|(file, _)| !before.contains_key(file));
         let written: u64 = new.map(|(_, bytes)| bytes).sum();
         let per_cent = [store.stats().live_file_bytes, written].map(|it| 100 * it / bytes);

@@ -27,6 +27,9 @@ pub(crate) const ROOT_KEY: &[u8] = b"r";
 /// System row: the slots whose keys still have their large values, after a split.
 pub(crate) const UNBURIED_KEY: &[u8] = b"u";
 
+/// System row: the slots whose rows are not collected, after a split.
+pub(crate) const UNCOLLECTED_KEY: &[u8] = b"v";
+
 /// Tag of the rows that list keys by deadline.
 pub(crate) const EXPIRY_TAG: u8 = b'e';
 

@@ -204,13 +204,6 @@ impl Rocks {
         rows
     }
 
-    /// Whether a column that users fill has a row under these slots.
-    pub fn has_rows(&self, column: Column, slots: &Range<u16>) -> Result<bool> {
-        let [from, until] = bounds(slots);
-        let rows = self.rows_by(reads_of_much(), column, &from, Some(&until));
-        Ok(rows.status().map(|()| rows.valid())?)
-    }
-
     /// The state as it is now.
     pub fn snapshot(&self) -> Snapshot<'_> {
         self.db.snapshot()

@@ -68,7 +68,7 @@ impl Store {
         self.core.read().root.share.is_some_and(|share| share.own[1] < share.counted[1])
     }
 
-    /// Whether its files may still hold foreign rows, and it has the room to get rid of them.
+    /// Whether it is not settled, or has foreign rows to collect and the room for that.
     pub fn has_foreign_rows(&self) -> bool {
         let may_collect = !self.core.collections_wait.load(Relaxed);
         !self.is_settled() || (self.core.has_foreign_rows() && may_collect)
@@ -192,7 +192,7 @@ impl Core {
         *self.only_slots.lock() != slots
     }
 
-    /// Bytes of the files that users fill, without foreign rows. While there are such, it is an estimate.
+    /// Bytes of the files that users fill, by an estimate while foreign rows are to be collected. What stays of those counts, as all garbage does.
     pub fn own_file_bytes(&self) -> u64 {
         if !self.has_foreign_rows() {
             return self.rocks.user_file_bytes();
