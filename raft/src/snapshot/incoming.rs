@@ -19,6 +19,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use proto::node::v1::{SnapshotChunk, SnapshotFile};
+use rustix::fs::{Advice, fadvise};
 
 use super::{DATA, Manifest, files};
 
@@ -157,6 +158,8 @@ impl Part {
             return Err(files::invalid("a chunk beyond the end of its file"));
         }
         self.out.write_all(&chunk.data)?;
+        // Linux then begins to write it, so that a sync of a log has one chunk before it, and not all since the last sync.
+        let _ = fadvise(&self.out, self.length, None, Advice::DontNeed);
         self.crc.update(&chunk.data);
         if length / SYNCED_BYTES > self.length / SYNCED_BYTES {
             self.out.sync_data()?;
