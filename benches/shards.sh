@@ -115,22 +115,16 @@ row_shards-failover() {
   print_row 'the same once, when they have closed their files, ms' "$(<"$dir/without.closed")" – – –
 }
 
-# COMMAND...: how many seconds it takes, then of one writer meanwhile, in µs, the p99 of the median second and the most
+# COMMAND...: how many seconds it takes, then of one writer meanwhile, in µs, the p99 and the most
 beside_a_writer() {
-  local begin=$EPOCHREALTIME task
-  ("$@" >/dev/null 2>&1 && since "$begin" >"$dir/took") &
-  task=$!
-  while kill -0 "$task" 2>/dev/null; do
-    "$bin/examples/load" --mode redis-set --addresses "$talus" --clients 1 --seconds 1 --warm-up 0 | tail -n 1
-  done >"$dir/seconds"
-  wait "$task"
-  echo "$(<"$dir/took") $(cut -d, -f7 "$dir/seconds" | median) $(cut -d, -f9 "$dir/seconds" | sort -g | tail -n 1)"
+  local writer=(--mode redis-set --addresses "$talus" --clients 1 --warm-up 0 --until-eof)
+  "$@" 2>&1 | "$bin/examples/load" "${writer[@]}" >"$dir/writer"
+  awk -F, 'END { print $4, $7, $9 }' "$dir/writer"
 }
 
-# WHAT COMMAND...
+# WHAT COMMAND...; `usual` is the p99 at rest
 print_beside_a_writer() {
-  local took p99 most usual
-  read -r _ usual _ < <(beside_a_writer sleep 15)
+  local took p99 most
   read -r took p99 most < <(beside_a_writer "${@:2}")
   print_row "$1, s" "$took" – – –
   print_row 'p99 of one writer meanwhile and before, µs' "$p99" "$usual" "$(awk "BEGIN { printf \"%.2f\", $p99 / $usual }")" '<= 2'
@@ -138,23 +132,28 @@ print_beside_a_writer() {
 }
 
 row_split-and-move() {
-  local begin id
+  local begin id usual
+  measure_at_rest() { read -r _ usual _ < <(beside_a_writer sleep 15); }
   keys=$(scaled 1250000)
   one_talus --set shards.voters=1
   fill redis-set "$talus" --value-bytes 4096
   # Until the compactions that this has set off are over.
   sleep "$(scaled 60)"
-  print_beside_a_writer "split of $keys keys of 4 KB in two, until each half has deleted the other" split_into 2 0
+  measure_at_rest
+  print_beside_a_writer "split of $keys keys of 4 KB in two, until each half has deleted the other" cluster_at 0 split --shards 2
+  print_beside_a_writer 'the time after it, in which the halves compact' sleep 15
   begin=$EPOCHREALTIME
   talus_node 1 --join "$talus" --set shards.voters=1 --set shards.move_bytes_per_s=0
   two_voters() { cluster status | grep -q 'of 2 voters, 2 there'; }
   await talus1 two_voters
   print_row 'a node joins after that, s' "$(since "$begin")" – – –
   id=$(redis-cli -p $((port + 10)) info | tr -d '\r' | sed -n 's/^raft_node_id://p')
+  measure_at_rest
   print_beside_a_writer 'move of one half to another node, at 32 MB/s' cluster_at 0 move 8192 --from 1 --to "$id"
   begin=$EPOCHREALTIME
   cp -r --reflink=never "$dir"/talus1/life-1/shard-8193.*/store-* "$dir/copy"
   sync -f "$dir/copy"
   print_row "cp and sync of its files ($(du -sm "$dir/copy" | cut -f1) MiB), s" "$(since "$begin")" – – –
+  measure_at_rest
   print_beside_a_writer 'move back, without a limit' cluster_at 0 move 8192 --from "$id" --to 1
 }

@@ -78,6 +78,9 @@ struct Options {
     /// Every key once, in order, instead of --requests and --warm-up
     #[arg(long, conflicts_with = "requests")]
     fill: bool,
+    /// Stop when the standard input ends, instead of --seconds
+    #[arg(long, conflicts_with_all = ["requests", "fill"])]
+    until_eof: bool,
     /// A command that each connection sends first, and that answers OK
     #[arg(long)]
     on_connect: Vec<String>,

@@ -1,6 +1,8 @@
 //! What is asked for, and for how long: the same for every protocol.
 
+use std::io;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -19,6 +21,8 @@ pub struct Workload {
     /// End of the warm-up.
     pub begin: Instant,
     end: Option<Instant>,
+    /// Reads the standard input, if its end is that of the load.
+    input: Option<JoinHandle<()>>,
     requests_max: u64,
     /// Requests since `begin` if their number is limited.
     requests: AtomicU64,
@@ -38,8 +42,10 @@ impl Workload {
         let begin = Instant::now() + Duration::from_secs_f64(warm_up);
         let end = begin + Duration::from_secs_f64(options.seconds);
         let text_bytes = TEXT_BYTES + options.value_bytes;
+        let read_input = || _ = io::copy(&mut io::stdin(), &mut io::sink());
         Self {
             begin,
+            input: options.until_eof.then(|| thread::spawn(read_input)),
             end: requests_max.is_none().then_some(end),
             requests_max: requests_max.unwrap_or(u64::MAX),
             requests: AtomicU64::new(0),
@@ -53,6 +59,9 @@ impl Workload {
 
     /// Whether there is to be no other pipeline; if there is, it is counted.
     pub fn is_over(&self, now: Instant) -> bool {
+        if let Some(input) = &self.input {
+            return input.is_finished();
+        }
         match self.end {
             Some(end) => now >= end,
             None if now < self.begin => false,
