@@ -330,6 +330,18 @@ mod tests {
     }
 
     #[test]
+    fn many_files_keep_it_open() {
+        let (_dir, store) = suspended();
+        // Each has a file for the key and one for the root row.
+        for value in 0..=FILES_MAX / 2 {
+            set(&store, value as u8);
+            store.flush().expect("flushes");
+        }
+        store.suspend().expect("tries");
+        assert!(!store.is_suspended());
+    }
+
+    #[test]
     fn deadlines_are_known_without_it() {
         let (_dir, store) = suspended();
         for (key, deadline, next) in [(b"a", 20, 20), (b"b", 30, 20), (b"c", 10, 10)] {
