@@ -1,7 +1,7 @@
 //! The threads on which the shards of a node apply their entries.
 //!
-//! Shards get their entries at the same moment, with the one sync of the log. A thread for each would cost more in
-//! wake-ups than the work does, so a few threads take one shard after the other. But a shard may compute for seconds, or wait
+//! Shards get their entries at the same moment, with the one sync of the log. A thread for each would mean a
+//! wake-up for each, so a few threads take one shard after the other. But a shard may compute for seconds, or wait
 //! for room on the disk: work that finds no thread in time gets another one.
 //!
 //! Invariants
