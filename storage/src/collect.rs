@@ -71,6 +71,8 @@ pub(crate) fn collect_all(core: &Core, is_stopping: impl Fn() -> bool) -> Result
 
 /// The same for some columns.
 fn collect(core: &Core, columns: &[Column], is_stopping: impl Fn() -> bool) -> Result<()> {
+    // Somebody may be waiting for the room.
+    let _hurry = core.pace.hurry();
     expose_garbage(core, &is_stopping)?;
     core.deleted.clear(columns);
     compact(core, columns, core.rocks.readable()?.parts(FIRST_BYTES, PART_BYTES), is_stopping)
@@ -87,7 +89,7 @@ pub(crate) fn compact(
         let mut pause = Duration::ZERO;
         loop {
             wait_for_room(core, pause, &is_stopping)?;
-            let Some(_turn) = core.turns.take(&is_stopping) else { return Ok(()) };
+            let Some(_turn) = core.pace.collections.take(&is_stopping) else { return Ok(()) };
             // The disk may have filled while others had their turns.
             if core.collections_wait.load(Ordering::Relaxed) {
                 continue;
@@ -138,16 +140,22 @@ fn are_many_dead(core: &Core, keys: u64) -> bool {
 }
 
 /// Runs at most one collection in the background.
-#[derive(Default)]
-pub(crate) struct Collector {
+pub(crate) struct Collector<'c> {
+    core: &'c Arc<Core>,
     is_stopping: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
     begun: Option<Instant>,
 }
 
-impl Collector {
+impl<'c> Collector<'c> {
+    /// One for a store.
+    pub fn new(core: &'c Arc<Core>) -> Self {
+        Self { core, is_stopping: Arc::default(), thread: None, begun: None }
+    }
+
     /// Whether a collection runs, or may become due although nothing is written.
-    pub fn has_work_ahead(&self, core: &Core) -> bool {
+    pub fn has_work_ahead(&self) -> bool {
+        let core = self.core;
         let keys = core.read().root.keys();
         self.is_running()
             || core.collections_asked.load(Ordering::Relaxed) > 0
@@ -161,12 +169,13 @@ impl Collector {
     }
 
     /// Begins a collection if it is worth while, or asked for.
-    pub fn collect_if_due(&mut self, core: &Arc<Core>) {
+    pub fn collect_if_due(&mut self) {
+        let core = self.core;
         if self.is_running() {
             return;
         }
         if core.are_foreign_rows_due() {
-            return self.start(core, |core, is_stopping| core.collect_foreign(is_stopping));
+            return self.start(|core, is_stopping| core.collect_foreign(is_stopping));
         }
         let keys = core.read().root.keys();
         // While somebody reads the dead keys, they cannot go.
@@ -179,7 +188,7 @@ impl Collector {
             return;
         }
         self.begun = Some(Instant::now());
-        self.start(core, move |core, is_stopping| {
+        self.start(move |core, is_stopping| {
             let collected = match is_all_due {
                 true => collect_all(core, is_stopping),
                 false => collect(core, &columns, is_stopping),
@@ -191,10 +200,9 @@ impl Collector {
 
     fn start(
         &mut self,
-        core: &Arc<Core>,
         collect: impl FnOnce(&Core, &dyn Fn() -> bool) -> Result<()> + Send + 'static,
     ) {
-        let (core, is_stopping) = (core.clone(), self.is_stopping.clone());
+        let (core, is_stopping) = (self.core.clone(), self.is_stopping.clone());
         let thread = std::thread::Builder::new().name("talus-collect".into()).spawn(move || {
             if let Err(error) = collect(&core, &|| is_stopping.load(Ordering::Relaxed)) {
                 core.fail(&error);
@@ -205,8 +213,10 @@ impl Collector {
     }
 }
 
-impl Drop for Collector {
+impl Drop for Collector<'_> {
     fn drop(&mut self) {
+        // A compaction that has begun is waited for.
+        let _hurry = self.is_running().then(|| self.core.pace.hurry());
         self.is_stopping.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();

@@ -34,7 +34,7 @@ use crate::foreign::noted_slots;
 use crate::layout::{BACKLOG_TAG, UNCOLLECTED_KEY};
 use crate::options::{Open, Options, Shared};
 use crate::overlay::Overlay;
-use crate::polite::Turns;
+use crate::pace::Pace;
 use crate::rocks::Looked;
 use crate::root::Root;
 use crate::row::{Column, Row, hash};
@@ -145,8 +145,7 @@ pub(crate) struct Core {
     pub cursors: Cursors,
     /// The rows of all other slots than these are collected.
     pub only_slots: Mutex<Range<u16>>,
-    /// For what goes through all rows: to learn keys, to count and delete foreign ones, to collect garbage.
-    pub turns: Turns,
+    pub pace: Pace,
     open: Open,
     /// Snapshots that are being read.
     pub held: Held,
@@ -190,7 +189,7 @@ impl Core {
             collections_wait: AtomicBool::new(false),
             awaiting_room: shared.awaiting_room.clone(),
             cursors: Cursors::default(),
-            turns: shared.turns.clone(),
+            pace: shared.pace.clone(),
             open: shared.open(),
             held: Held::default(),
             fault: OnceLock::new(),

@@ -131,7 +131,7 @@ impl Signal {
 
 /// What the drain thread does until it is stopped, fails or leaves.
 fn run(core: &Arc<Core>) {
-    let mut collector = Collector::default();
+    let mut collector = Collector::new(core);
     let mut next_key = Vec::new();
     while let Some(was_dirty) = core.signal.wait_for_work(&core.pauses()) {
         if !core.await_opening() {
@@ -148,8 +148,8 @@ fn run(core: &Arc<Core>) {
             tracing::error!(%error, "housekeeping of the store failed");
             return core.fail(&error);
         }
-        collector.collect_if_due(core);
-        let has_work_ahead = || core.learns_keys() || collector.has_work_ahead(core);
+        collector.collect_if_due();
+        let has_work_ahead = || core.learns_keys() || collector.has_work_ahead();
         if !was_dirty && !has_work_ahead() {
             core.free_tables();
             if core.signal.leave() {
@@ -236,6 +236,7 @@ impl Core {
 
     fn drain_locked(&self, spare: &mut MutexGuard<'_, Dirty>) -> Result<()> {
         let Some(frozen) = self.freeze(spare) else { return Ok(()) };
+        let _hurry = self.must_hurry(&frozen).then(|| self.pace.hurry());
         self.with_room(|| self.rocks.writable().and_then(|it| it.write(self.batch(&it, &frozen))))?;
         Counters::add(&self.counters.drained_rows, frozen.dirty.rows as u64);
         self.settle_all(&frozen);
@@ -247,6 +248,12 @@ impl Core {
         **spare = frozen.dirty;
         spare.clear();
         Ok(())
+    }
+
+    /// Whether compactions that rest might come to hold writes up.
+    fn must_hurry(&self, frozen: &Frozen) -> bool {
+        let is_much = frozen.dirty.bytes >= self.dirty_bytes_max();
+        is_much || self.rocks.figure(Rocks::is_behind) == Some(true)
     }
 
     /// Takes the active rows out of the way of commits.

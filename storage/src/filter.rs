@@ -111,7 +111,7 @@ impl Core {
         }
         let begun = Instant::now();
         let is_over = || !self.learns_keys() || must_stop() || begun.elapsed() >= TURN;
-        while let Some(_turn) = self.turns.take(is_over) {
+        while let Some(_turn) = self.pace.scans.take(is_over) {
             self.learn_some_keys(next)?;
         }
         Ok(())

@@ -70,7 +70,7 @@ impl Core {
     fn bury_slots(&self, slots: Range<u16>, is_stopping: impl Fn() -> bool) -> Result<()> {
         let mut next = Some(slots.start.to_be_bytes().to_vec());
         while let Some(from) = next
-            && let Some(_turn) = self.turns.take(&is_stopping)
+            && let Some(_turn) = self.pace.scans.take(&is_stopping)
         {
             next = self.bury_some(&from, &slots.end.to_be_bytes())?;
         }
@@ -116,6 +116,9 @@ impl Core {
         let rocks = self.rocks.readable()?;
         let columns =
             Vec::from_iter(COLUMNS.into_iter().filter(|it| has_much_beside(&rocks, *it, own)));
+        if columns.is_empty() {
+            return Ok(());
+        }
         self.deleted.clear(&columns);
         let sides = [0..own.start.div_ceil(256) as u8, (own.end / 256) as u8..FIRST_BYTES.end];
         let parts = sides.into_iter().flat_map(|side| rocks.parts(side, PART_BYTES));

@@ -5,6 +5,7 @@
 
 use std::ffi::CStr;
 use std::sync::Arc;
+use std::time::Instant;
 
 use arc_swap::ArcSwap;
 use rocksdb::CompactionDecision;
@@ -12,6 +13,7 @@ use rocksdb::compaction_filter::CompactionFilter;
 use rocksdb::compaction_filter_factory::{CompactionFilterContext, CompactionFilterFactory};
 
 use crate::layout::{PREFIX_BYTES, space_in};
+use crate::pace::Pace;
 use crate::polite::Polite;
 use crate::root::Root;
 
@@ -35,12 +37,15 @@ impl DeadSpaces {
 }
 
 /// Makes a filter for each compaction.
-pub(crate) struct DropDeadSpaces(Arc<ArcSwap<DeadSpaces>>);
+pub(crate) struct DropDeadSpaces {
+    dead: Arc<ArcSwap<DeadSpaces>>,
+    pace: Pace,
+}
 
 impl DropDeadSpaces {
     /// A factory that goes by what is dead when a compaction begins.
-    pub fn new(dead: Arc<ArcSwap<DeadSpaces>>) -> Self {
-        Self(dead)
+    pub fn new(dead: Arc<ArcSwap<DeadSpaces>>, pace: Pace) -> Self {
+        Self { dead, pace }
     }
 }
 
@@ -50,7 +55,13 @@ impl CompactionFilterFactory for DropDeadSpaces {
     type Filter = Filter;
 
     fn create(&mut self, context: CompactionFilterContext) -> Filter {
-        Filter(self.0.load_full(), context.is_manual_compaction.then(Polite::default))
+        Filter {
+            dead: self.dead.load_full(),
+            pace: self.pace.clone(),
+            is_collection: context.is_manual_compaction,
+            polite: Polite::default(),
+            turn_begun: Instant::now(),
+        }
     }
 
     fn name(&self) -> &CStr {
@@ -58,13 +69,33 @@ impl CompactionFilterFactory for DropDeadSpaces {
     }
 }
 
-/// Drops the rows of spaces that were dead when the compaction began. One that only collects garbage is not in a hurry.
-pub(crate) struct Filter(Arc<DeadSpaces>, Option<Polite>);
+/// Drops the rows of spaces that were dead when the compaction began. As it sees each row, it also keeps the [`Pace`].
+pub(crate) struct Filter {
+    dead: Arc<DeadSpaces>,
+    pace: Pace,
+    is_collection: bool,
+    polite: Polite,
+    turn_begun: Instant,
+}
+
+impl Filter {
+    fn make_way(&mut self) {
+        match self.pace.rest_after(self.turn_begun.elapsed()) {
+            Some(rest) => std::thread::sleep(rest),
+            None if self.is_collection => std::thread::yield_now(),
+            // On a busy machine it would fall behind the writes.
+            None => {}
+        }
+        self.turn_begun = Instant::now();
+    }
+}
 
 impl CompactionFilter for Filter {
     fn filter(&mut self, _level: u32, key: &[u8], value: &[u8]) -> CompactionDecision {
-        self.1.iter_mut().for_each(|polite| _ = polite.pass(value));
-        if key.len() >= PREFIX_BYTES && self.0.contains(space_in(key)) {
+        if self.polite.ends_turn(value) {
+            self.make_way();
+        }
+        if key.len() >= PREFIX_BYTES && self.dead.contains(space_in(key)) {
             CompactionDecision::Remove
         } else {
             CompactionDecision::Keep

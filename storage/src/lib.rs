@@ -52,6 +52,7 @@ mod load;
 mod options;
 mod ordered;
 mod overlay;
+mod pace;
 mod polite;
 mod prefetch;
 mod rocks;

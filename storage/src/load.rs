@@ -33,6 +33,7 @@ impl Store {
 
     /// Merges all files and [closes](Self::close) it: whoever opens it next finds nothing to compact.
     pub fn end_loading(&self) -> Result<()> {
+        let _hurry = self.core.pace.hurry();
         self.flush()?;
         let rocks = self.core.rocks.writable()?;
         Column::ALL.into_iter().for_each(|column| _ = rocks.compact(column, &(0..u8::MAX)));

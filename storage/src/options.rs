@@ -10,7 +10,7 @@ use rocksdb::{Cache as BlockCache, WriteBufferManager};
 use crate::Millis;
 use crate::ahead::Readers;
 use crate::cache::Cache;
-use crate::polite::Turns;
+use crate::pace::Pace;
 use crate::usage::UsageTable;
 
 pub(crate) const MIB: usize = 1 << 20;
@@ -95,7 +95,7 @@ pub struct Shared {
     pub(crate) readers: Readers,
     pub(crate) usage: Arc<UsageTable>,
     pub(crate) awaiting_room: Arc<AtomicU64>,
-    pub(crate) turns: Turns,
+    pub(crate) pace: Pace,
     /// The latest time that a suspended store has reserved for being opened.
     pub(crate) last_opening: Arc<Mutex<Instant>>,
     stores: Arc<AtomicU32>,
@@ -164,7 +164,7 @@ impl Shared {
             readers: Readers::default(),
             usage: Arc::new(UsageTable::new(1, 0)),
             awaiting_room: Arc::default(),
-            turns: Turns::default(),
+            pace: Pace::default(),
             last_opening: Arc::new(Mutex::new(Instant::now())),
             stores: Arc::default(),
             open: Arc::default(),

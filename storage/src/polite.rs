@@ -25,6 +25,11 @@ impl Turns {
             .take_while(|()| !must_stop())
             .find_map(|()| self.0.try_lock_for(LOOK_AFTER))
     }
+
+    /// Whether somebody has one.
+    pub fn is_taken(&self) -> bool {
+        self.0.is_locked()
+    }
 }
 
 /// One who goes through many rows.
@@ -34,11 +39,15 @@ pub(crate) struct Polite(usize);
 impl Polite {
     /// Counts a row with this value. Returns whether others have just had their turn.
     pub fn pass(&mut self, value: &[u8]) -> bool {
+        self.ends_turn(value).then(std::thread::yield_now).is_some()
+    }
+
+    /// The same for one who makes way by itself: returns whether it is time to.
+    pub fn ends_turn(&mut self, value: &[u8]) -> bool {
         self.0 += ROW_BYTES + value.len();
         let is_over = self.0 >= BYTES_A_TURN;
         if is_over {
             self.0 = 0;
-            std::thread::yield_now();
         }
         is_over
     }

@@ -257,6 +257,13 @@ impl Rocks {
         self.access > Access::Read && signs.iter().any(|name| self.property(name) > 0)
     }
 
+    /// Whether compactions do not keep up. RocksDB slows writes down at 20 files in the top level, or with 64 GiB to do.
+    pub fn is_behind(&self) -> bool {
+        let piles_up = |column| self.estimate(column, "rocksdb.num-files-at-level0") >= 12;
+        Column::ALL.into_iter().any(piles_up)
+            || self.property("rocksdb.estimate-pending-compaction-bytes") > 8 << 30
+    }
+
     /// Cuts rows of users, by their first byte, into parts of about so many bytes. Those should be several files: a file is
     /// rewritten with every part that it reaches into.
     pub fn parts(&self, rows: Range<u8>, bytes: u64) -> impl Iterator<Item = Range<u8>> {
@@ -439,7 +446,10 @@ fn database(access: Access, options: &Options, shared: &Shared) -> rocksdb::Opti
     db.set_paranoid_checks(true);
     db.set_write_buffer_manager(&shared.memtables);
     db.set_max_background_jobs(2);
-    db.set_bytes_per_sync(1 << 20);
+    // A sync of the log waits for what the disk was given before it. Nothing is logged during a load.
+    let piece_bytes = if options.is_loading { 1 << 20 } else { 64 << 10 };
+    db.set_bytes_per_sync(piece_bytes);
+    db.set_writable_file_max_buffer_size(piece_bytes);
     // A reader opens all files at once, for a writer that comes later may remove them.
     db.set_max_open_files(if access == Access::Read { -1 } else { OPEN_FILES_MAX as i32 });
     if access != Access::Create {
@@ -509,7 +519,8 @@ fn family(
         family.set_merge_operator(c"talus.pages", collections::merge, collections::join_edits);
     }
     if name != Column::System.name() && name != DEFAULT {
-        family.set_compaction_filter_factory(DropDeadSpaces::new(dead.clone()));
+        family
+            .set_compaction_filter_factory(DropDeadSpaces::new(dead.clone(), shared.pace.clone()));
     }
     if options.is_loading {
         let_files_pile_up(&mut family, flushed);

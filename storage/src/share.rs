@@ -14,7 +14,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use crate::collect::COLUMNS;
 use crate::core::Core;
-use crate::error::Result;
+use crate::error::{Fault, Result};
 use crate::header::Entry;
 use crate::layout::{RowKey, slot_in, space_in};
 use crate::polite::Polite;
@@ -80,7 +80,7 @@ impl Store {
             return Ok(encode(self.core.read().root.spaces.iter().map(|(_, space)| space)));
         }
         self.drain()?;
-        let _turn = self.core.turns.take(|| self.core.signal.is_stopping());
+        let _turn = self.core.pace.scans.take(|| self.core.signal.is_stopping());
         let snapshot = self.snapshot()?;
         let Some(Share { own, counted }) = snapshot.published.root.share else { return Ok(vec![]) };
         let mut spaces = BTreeMap::new();
@@ -106,7 +106,9 @@ fn count(
         snapshot.rows(Column::Meta, &slots.start.to_be_bytes(), Some(&slots.end.to_be_bytes()));
     let mut polite = Polite::default();
     while let Some((key, value)) = rows.item() {
-        polite.pass(value);
+        if polite.pass(value) && snapshot.core.signal.is_stopping() {
+            return Err(Fault::Stopped("the store is being closed".into()).into());
+        }
         let id = space_in(key);
         let space = spaces.entry(id).or_insert(Space { id, ..Space::default() });
         space.add(&Entry::decode(value)?.header);

@@ -1,0 +1,124 @@
+//! How fast compactions go: slowly, unless the node has a reason to hurry.
+//!
+//! A sync of the log waits for all that the disk was given before it, so a compaction at full speed makes the slowest writes ten
+//! times slower. While little is written, compactions therefore rest after each short turn. Unlike a limit in bytes a second, that
+//! fits any disk; and unlike a lower priority it slows them down by a known factor.
+//!
+//! Invariants
+//! * They hurry before RocksDB would hold writes up for them, and while garbage is collected for its room.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+use crate::polite::Turns;
+
+/// A rest is so many times as long as the turn before it …
+const REST_PER_TURN: u32 = 3;
+/// … up to this: a longer turn was spent waiting.
+const REST_MAX: Duration = Duration::from_millis(2);
+/// Beside a scan they all but stop. It takes a core, and after a split it is followed by the end of half of their files.
+const REST_BESIDE_SCAN: Duration = Duration::from_millis(20);
+/// A hurry outlasts its reason by so much, for compactions come after the writes that cause them.
+const HURRY_LINGERS: Duration = Duration::from_secs(30);
+
+/// One for all stores of a node, as they share the threads that compact.
+#[derive(Clone, Default)]
+pub(crate) struct Pace {
+    reasons: Arc<Mutex<Reasons>>,
+    /// For what reads all keys: to learn them, to count foreign ones and to bury their values.
+    pub scans: Turns,
+    /// For compactions that collect garbage.
+    pub collections: Turns,
+}
+
+#[derive(Default)]
+struct Reasons {
+    count: usize,
+    last_ended: Option<Instant>,
+}
+
+/// A reason to hurry, until it is dropped.
+pub(crate) struct Hurry<'p>(&'p Mutex<Reasons>);
+
+impl Pace {
+    /// Has compactions go without rests.
+    pub fn hurry(&self) -> Hurry<'_> {
+        self.reasons.lock().count += 1;
+        Hurry(&self.reasons)
+    }
+
+    /// How long a compaction is to rest after a turn; not at all in a hurry.
+    pub fn rest_after(&self, turn: Duration) -> Option<Duration> {
+        let usual = REST_MAX.min(turn * REST_PER_TURN);
+        let rest = if self.scans.is_taken() { REST_BESIDE_SCAN } else { usual };
+        (!self.hurries_at(Instant::now())).then_some(rest)
+    }
+
+    fn hurries_at(&self, now: Instant) -> bool {
+        let reasons = self.reasons.lock();
+        reasons.count > 0 || reasons.last_ended.is_some_and(|ended| now < ended + HURRY_LINGERS)
+    }
+}
+
+impl Drop for Hurry<'_> {
+    fn drop(&mut self) {
+        let mut reasons = self.0.lock();
+        reasons.count -= 1;
+        reasons.last_ended = Some(Instant::now());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::rocks::FIRST_BYTES;
+    use crate::row::Column;
+    use crate::{Options, Shared, Store};
+
+    /// One that has flushed a value of so many bytes, so many times.
+    fn written(times: usize, bytes: usize) -> (tempfile::TempDir, Arc<Store>) {
+        let dir = tempfile::tempdir().expect("creates");
+        let options = Options { background: false, ..Options::default() };
+        let store = Store::open(dir.path(), &options, &Shared::new(8 << 20)).expect("opens");
+        for _ in 0..times {
+            let mut txn = store.begin();
+            txn.set_string(b"key", &vec![1; bytes], None).expect("sets");
+            store.commit(txn, Bytes::new()).and_then(|_| store.flush()).expect("flushes");
+        }
+        (dir, store)
+    }
+
+    #[test]
+    fn a_hurry_ends_some_time_after_its_last_reason() {
+        let (pace, later) = (Pace::default(), || Instant::now() + HURRY_LINGERS);
+        let (first, second) = (pace.hurry(), pace.hurry());
+        drop(first);
+        assert!(pace.hurries_at(later()));
+        drop(second);
+        assert!(pace.hurries_at(Instant::now()) && !pace.hurries_at(later()));
+    }
+
+    #[test]
+    fn a_compaction_makes_way_for_a_scan_but_not_in_a_hurry() {
+        let (_dir, store) = written(1, 400_000);
+        let (pace, rocks) = (&store.core.pace, store.core.rocks.writable().expect("opens"));
+        let (_scan, begun) = (pace.scans.take(|| false), Instant::now());
+        assert!(rocks.compact(Column::Chunks, &FIRST_BYTES));
+        assert!(begun.elapsed() >= 10 * REST_BESIDE_SCAN);
+        let _hurry = pace.hurry();
+        assert_eq!(pace.rest_after(REST_MAX), None);
+    }
+
+    #[test]
+    fn much_writing_a_pile_of_files_and_a_collection_are_reasons() {
+        let stores =
+            [(5, 1), (1, 1 << 20), (15, 1), (1, 1)].map(|(times, bytes)| written(times, bytes));
+        stores[3].1.compact().expect("compacts");
+        let hurry = stores.map(|(_dir, store)| store.core.pace.hurries_at(Instant::now()));
+        assert_eq!(hurry, [false, true, true, true]);
+    }
+}
