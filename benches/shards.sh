@@ -118,7 +118,7 @@ row_shards-failover() {
 # COMMAND...: how many seconds it takes, then of one writer meanwhile, in µs, the p99 and the most
 beside_a_writer() {
   local writer=(--mode redis-set --addresses "$talus" --clients 1 --warm-up 0 --until-eof)
-  "$@" 2>&1 | "$bin/examples/load" "${writer[@]}" >"$dir/writer"
+  "$@" | "$bin/examples/load" "${writer[@]}" >"$dir/writer"
   awk -F, 'END { print $4, $7, $9 }' "$dir/writer"
 }
 
@@ -137,11 +137,11 @@ row_split-and-move() {
   keys=$(scaled 1250000)
   one_talus --set shards.voters=1
   fill redis-set "$talus" --value-bytes 4096
-  # Until the compactions that this has set off are over.
-  sleep "$(scaled 60)"
+  # Until the compactions that this has set off are over, and their hurry.
+  sleep $((30 + $(scaled 60)))
   measure_at_rest
   print_beside_a_writer "split of $keys keys of 4 KB in two, until each half has deleted the other" cluster_at 0 split --shards 2
-  print_beside_a_writer 'the time after it, in which the halves compact' sleep 15
+  print_beside_a_writer 'the time after it, in which the halves compact' sleep 60
   begin=$EPOCHREALTIME
   talus_node 1 --join "$talus" --set shards.voters=1 --set shards.move_bytes_per_s=0
   two_voters() { cluster status | grep -q 'of 2 voters, 2 there'; }
