@@ -171,6 +171,9 @@ impl<'c> Collector<'c> {
     /// Begins a collection if it is worth while, or asked for.
     pub fn collect_if_due(&mut self) {
         let core = self.core;
+        let asked = || core.collections_asked.load(Ordering::Relaxed);
+        // Whoever has asked also waits for the foreign rows, which come first.
+        let _hurry = (asked() > 0).then(|| core.pace.hurry());
         if self.is_running() {
             return;
         }
@@ -182,7 +185,7 @@ impl<'c> Collector<'c> {
         let are_many_dead = are_many_dead(core, keys) && !core.are_dead_spaces_held();
         let has_rested = self.begun.is_none_or(|begun| begun.elapsed() >= PERIOD);
         let columns = if has_rested { core.deleted.due(core, keys) } else { Vec::new() };
-        let asked = core.collections_asked.load(Ordering::Relaxed);
+        let asked = asked();
         let is_all_due = are_many_dead || asked > 0;
         if !is_all_due && columns.is_empty() {
             return;

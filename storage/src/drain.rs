@@ -236,7 +236,7 @@ impl Core {
 
     fn drain_locked(&self, spare: &mut MutexGuard<'_, Dirty>) -> Result<()> {
         let Some(frozen) = self.freeze(spare) else { return Ok(()) };
-        let _hurry = self.must_hurry(&frozen).then(|| self.pace.hurry());
+        let _hurry = (frozen.dirty.bytes >= self.dirty_bytes_max()).then(|| self.pace.hurry());
         self.with_room(|| self.rocks.writable().and_then(|it| it.write(self.batch(&it, &frozen))))?;
         Counters::add(&self.counters.drained_rows, frozen.dirty.rows as u64);
         self.settle_all(&frozen);
@@ -248,12 +248,6 @@ impl Core {
         **spare = frozen.dirty;
         spare.clear();
         Ok(())
-    }
-
-    /// Whether compactions that rest might come to hold writes up.
-    fn must_hurry(&self, frozen: &Frozen) -> bool {
-        let is_much = frozen.dirty.bytes >= self.dirty_bytes_max();
-        is_much || self.rocks.figure(Rocks::is_behind) == Some(true)
     }
 
     /// Takes the active rows out of the way of commits.

@@ -148,7 +148,8 @@ pub(crate) fn noted_slots(rocks: &Rocks, key: &[u8]) -> Result<Range<u16>> {
 
 fn has_much_beside(rocks: &Rocks, column: Column, own: &Range<u16>) -> bool {
     let [before, after] = beside(own).map(|slots| rocks.file_bytes_in(column, &slots));
-    before + after >= rocks.file_bytes_in(column, own) / OWN_PER_FOREIGN
+    let has_files = rocks.estimate(column, "rocksdb.live-sst-files-size") > 0;
+    has_files && before + after >= rocks.file_bytes_in(column, own) / OWN_PER_FOREIGN
 }
 
 #[cfg(test)]

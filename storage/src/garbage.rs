@@ -69,7 +69,8 @@ impl CompactionFilterFactory for DropDeadSpaces {
     }
 }
 
-/// Drops the rows of spaces that were dead when the compaction began. As it sees each row, it also keeps the [`Pace`].
+/// Drops the rows of spaces that were dead when the compaction began. It also keeps the [`Pace`], by the rows that it is shown:
+/// deletions, edits and older versions are not among them.
 pub(crate) struct Filter {
     dead: Arc<DeadSpaces>,
     pace: Pace,

@@ -2,10 +2,10 @@
 //!
 //! A sync of the log waits for all that the disk was given before it, so a compaction at full speed makes the slowest writes ten
 //! times slower. While little is written, compactions therefore rest after each short turn. Unlike a limit in bytes a second, that
-//! fits any disk; and unlike a lower priority it slows them down by a known factor.
+//! fits any disk.
 //!
 //! Invariants
-//! * They hurry before RocksDB would hold writes up for them, and while garbage is collected for its room.
+//! * They hurry before RocksDB would hold writes up for them, while room is wanted, and for a store that is being closed.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,7 +18,7 @@ use crate::polite::Turns;
 const REST_PER_TURN: u32 = 3;
 /// … up to this: a longer turn was spent waiting.
 const REST_MAX: Duration = Duration::from_millis(2);
-/// Beside a scan they all but stop. It takes a core, and after a split it is followed by the end of half of their files.
+/// Beside a scan they all but stop. It takes a core already; and after a split, half of what they would write is about to go.
 const REST_BESIDE_SCAN: Duration = Duration::from_millis(20);
 /// A hurry outlasts its reason by so much, for compactions come after the writes that cause them.
 const HURRY_LINGERS: Duration = Duration::from_secs(30);

@@ -28,6 +28,7 @@ use crate::error::{Error, Result, damaged};
 use crate::garbage::{DeadSpaces, DropDeadSpaces};
 use crate::layout::{FORMAT, FORMAT_KEY, ROOT_KEY};
 use crate::options::{OPEN_FILES_MAX, Options, Shared};
+use crate::pace::{Hurry, Pace};
 use crate::row::Column;
 
 /// RocksDB's own column family, which has to exist; it stays empty.
@@ -66,6 +67,7 @@ pub(crate) struct Rocks {
     /// Of what is in memory.
     looks: ReadOptions,
     writes: WriteOptions,
+    pace: Pace,
     pub access: Access,
 }
 
@@ -114,7 +116,7 @@ impl Rocks {
         writes.disable_wal(true);
         writes.set_memtable_insert_hint_per_batch(true);
         let (reads, looks) = (ReadOptions::default(), reads_of_memory());
-        let rocks = Self { db, reads, looks, writes, access };
+        let rocks = Self { db, reads, looks, writes, pace: shared.pace.clone(), access };
         rocks.check_format()?;
         Ok(rocks)
     }
@@ -221,11 +223,13 @@ impl Rocks {
 
     /// Writes all of a batch, or nothing.
     pub fn write(&self, batch: WriteBatch) -> Result<()> {
+        let _hurry = self.hurry_if_behind();
         Ok(self.db.write_opt(batch, &self.writes)?)
     }
 
     /// Writes one row.
     pub fn put(&self, column: Column, key: &[u8], value: &[u8]) -> Result<()> {
+        let _hurry = self.hurry_if_behind();
         Ok(self.db.put_cf_opt(self.family(column), key, value, &self.writes)?)
     }
 
@@ -238,6 +242,7 @@ impl Rocks {
     pub fn flush(&self) -> Result<()> {
         let families = FAMILIES.map(|name| self.named(name));
         let families = families.each_ref();
+        let _hurry = self.hurry_if_behind();
         Ok(self.db.flush_cfs_opt(&families, &FlushOptions::default())?)
     }
 
@@ -257,11 +262,11 @@ impl Rocks {
         self.access > Access::Read && signs.iter().any(|name| self.property(name) > 0)
     }
 
-    /// Whether compactions do not keep up. RocksDB slows writes down at 20 files in the top level, or with 64 GiB to do.
-    pub fn is_behind(&self) -> bool {
+    /// For what may have to wait for compactions: RocksDB has it do so at 20 files in the top level, or with 64 GiB to compact.
+    fn hurry_if_behind(&self) -> Option<Hurry<'_>> {
         let piles_up = |column| self.estimate(column, "rocksdb.num-files-at-level0") >= 12;
-        Column::ALL.into_iter().any(piles_up)
-            || self.property("rocksdb.estimate-pending-compaction-bytes") > 8 << 30
+        let pending = self.property("rocksdb.estimate-pending-compaction-bytes");
+        (pending > 8 << 30 || Column::ALL.into_iter().any(piles_up)).then(|| self.pace.hurry())
     }
 
     /// Cuts rows of users, by their first byte, into parts of about so many bytes. Those should be several files: a file is
@@ -494,7 +499,7 @@ fn family(
     family.set_block_based_table_factory(&blocks(shared, block_bytes));
     let memtable_bytes = options.memtable_bytes_within(shared.budget());
     family.set_write_buffer_size(memtable_bytes);
-    // The first block is taken at once, and most stores may be idle.
+    // The first block is taken at once, and the more stores there are, the more of them are idle.
     family.set_arena_block_size((memtable_bytes / 32 / options.stores).clamp(4 << 10, 1 << 20));
     family.set_max_write_buffer_number(4);
     if is_read_by_row {

@@ -157,9 +157,10 @@ impl Store {
     }
 
     /// Has no compaction begin that might not fit into so many bytes, by the [figures](Self::stats) of this store: while
-    /// one fills the disk, all else fails.
+    /// one fills the disk, all else fails. To be called while room is short: those that do run hurry for a while.
     pub fn limit_compactions(&self, free_bytes: u64, stats: &Stats) {
         let core = &self.core;
+        drop(core.pace.hurry());
         let writes_nothing = stats.dbs.is_empty() && !core.are_dead_spaces_held();
         let must_wait = free_bytes < stats.compaction_bytes() / 4 * 3;
         core.collections_wait.store(must_wait && !writes_nothing, Ordering::Relaxed);

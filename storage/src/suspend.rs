@@ -208,7 +208,11 @@ impl LazyRocks {
     pub fn cancel(&self) {
         let mut orders = self.orders.lock();
         orders.is_cancelled = true;
-        self.if_open_for(Access::Write).inspect(|rocks| rocks.cancel());
+        if let Some(rocks) = self.if_open_for(Access::Write) {
+            // A compaction that is due ends only when it gets a thread, which those of other stores may have.
+            let _hurry = self.is_busy(&rocks).then(|| self.shared.pace.hurry());
+            rocks.cancel();
+        }
     }
 
     fn if_open_for(&self, access: Access) -> Option<Arc<Rocks>> {
@@ -235,9 +239,12 @@ impl LazyRocks {
         Ok(rocks)
     }
 
+    fn is_busy(&self, rocks: &Rocks) -> bool {
+        self.options.background && rocks.has_work()
+    }
+
     fn may_close(&self, rocks: &Rocks) -> bool {
-        let is_busy = self.options.background && rocks.has_work();
-        !is_busy && rocks.files().count() <= FILES_MAX
+        !self.is_busy(rocks) && rocks.files().count() <= FILES_MAX
     }
 
     /// Closes it if it has had no more than so many writes, which are flushed.
