@@ -189,12 +189,14 @@ impl Core {
         self.has_foreign_rows() && self.settled_slots().is_some()
     }
 
+    /// Whether there are any to collect, now or later, with or without the room.
     pub fn has_foreign_rows(&self) -> bool {
         let slots = self.read().root.slots();
         *self.only_slots.lock() != slots
     }
 
-    /// Bytes of the files that users fill, by an estimate while foreign rows are to be collected. What stays of those counts, as all garbage does.
+    /// Bytes of the files that users fill, by an estimate while foreign rows are to be collected.
+    /// What stays of those counts, as all garbage does.
     pub fn own_file_bytes(&self) -> u64 {
         if !self.has_foreign_rows() {
             return self.rocks.user_file_bytes();
