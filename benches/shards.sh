@@ -96,6 +96,7 @@ without_a_node() {
   until [ "$(redis-cli -p $((port + 10 * other)) mset $(seq 4000))" = OK ]; do :; done
   awk "BEGIN { print int(1000 * ($EPOCHREALTIME - $begin)) }"
   talus_node "$leader"
+  await "talus$leader" cluster_at "$leader" health
 }
 
 row_shards-failover() {
