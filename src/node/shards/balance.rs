@@ -3,6 +3,7 @@
 //! Invariants
 //! * No move leaves a shard with fewer voters than are wanted and can be had.
 //! * Each move that is not needed for that makes the nodes more alike, so they end.
+//! * One move holds up all others, so none is chosen or kept that its shard cannot agree on.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,9 +21,10 @@ pub struct Layout {
     shards: BTreeMap<u16, (u64, BTreeSet<NodeId>)>,
     /// Those that may have voters.
     nodes: BTreeSet<NodeId>,
-    /// Those that have not answered for a while: they get nothing new, and their shards are left alone while they lead.
+    /// Those that have not answered for a while, or are no members any more.
     away: BTreeSet<NodeId>,
-    stuck: BTreeSet<u16>,
+    /// The shards that one of those has led last.
+    leaderless: BTreeSet<u16>,
     /// The size of each shard, and by how much the data of each node may grow, as far as they are known.
     bytes: BTreeMap<u16, u64>,
     spare: BTreeMap<NodeId, u64>,
@@ -46,7 +48,7 @@ impl Layout {
             .rows
             .iter()
             .map(|(first, it)| (*first, (weight(*first, it.end, it.bytes), it.voting_nodes())));
-        let stuck = map
+        let leaderless = map
             .rows
             .iter()
             .filter(|(_, row)| away.contains(&row.leader))
@@ -54,7 +56,7 @@ impl Layout {
             .collect();
         let bytes = map.rows.iter().filter_map(|(first, row)| Some((*first, row.bytes?))).collect();
         let voters = voters.min(nodes.len());
-        Self { shards: shards.collect(), voters, nodes, away, stuck, bytes, spare }
+        Self { shards: shards.collect(), voters, nodes, away, leaderless, bytes, spare }
     }
 
     /// Whether a node has room for a replica, its compactions, and half as much again: sizes are known roughly.
@@ -77,39 +79,38 @@ impl Layout {
                 && !self.away.contains(&node)
                 && self.spare.get(&node) != Some(&0)
         };
-        self.shards.contains_key(&it.shard)
-            && !self.stuck.contains(&it.shard)
+        let Some((_, voters)) = self.shards.get(&it.shard) else { return false };
+        let has_quorum = |voters: &BTreeSet<NodeId>| 2 * self.present(voters) > voters.len();
+        !self.leaderless.contains(&it.shard)
             && it.to.is_none_or(can_take)
+            && has_quorum(voters)
+            && has_quorum(&it.applied_to(voters))
     }
 
-    /// The next move: one that is needed, or else, if it `balances`, the one that helps most.
+    /// Whether a move that is under way goes on. One that is only wished for gives way to one that is needed.
+    pub fn keeps(&self, it: &Move) -> bool {
+        let is_needed = it.from.is_none_or(|node| !self.nodes.contains(&node));
+        self.allows(it)
+            && !it.is_done(&self.shards[&it.shard].1)
+            && (is_needed || self.next_move(false).is_none())
+    }
+
+    /// The next move: that which the weakest shard needs, or else, if it `balances`, the one that helps most.
     pub fn next_move(&self, balances: bool) -> Option<Move> {
         let loads = self.loads();
-        let mut open = self.shards.iter().filter(|(first, _)| !self.stuck.contains(first));
-        let needed =
-            open.clone().find_map(|(first, (_, voters))| self.needed(*first, voters, &loads));
-        needed.or_else(|| {
-            let surplus =
-                open.find(|(_, (_, voters))| voters.len() > self.voters).filter(|_| balances);
-            let heaviest = |voters: &BTreeSet<NodeId>| {
-                voters
-                    .iter()
-                    .copied()
-                    .max_by_key(|node| (self.away.contains(node), loads.get(node)))
-            };
-            let drop = surplus.map(|(first, (_, voters))| Move {
-                shard: *first,
-                from: heaviest(voters),
-                to: None,
-            });
-            drop.or_else(|| balances.then(|| self.best(&loads))?)
-        })
+        let needed = self.shards.keys().filter_map(|shard| self.needed(*shard, &loads));
+        let urgent = needed.min_by_key(|it| self.present(&self.shards[&it.shard].1));
+        if urgent.is_some() || !balances {
+            return urgent;
+        }
+        let surplus = self.shards.keys().find_map(|shard| self.surplus(*shard, &loads));
+        surplus.or_else(|| self.best(&loads))
     }
 
     /// Whether no move would help, also when those that are away come back.
     pub fn is_balanced(&self) -> bool {
-        let (away, stuck) = Default::default();
-        Self { away, stuck, ..self.clone() }.next_move(true).is_none()
+        let (away, leaderless) = Default::default();
+        Self { away, leaderless, ..self.clone() }.next_move(true).is_none()
     }
 
     /// Whether nothing moves only because a node is away.
@@ -127,8 +128,7 @@ impl Layout {
         let next = move || {
             let it = self.next_move(true)?;
             let (_, voters) = self.shards.get_mut(&it.shard)?;
-            voters.retain(|node| Some(*node) != it.from);
-            voters.extend(it.to);
+            *voters = it.applied_to(voters);
             let bytes = self.bytes.get(&it.shard).unwrap_or(&0);
             if let Some(spare) = it.to.and_then(|node| self.spare.get_mut(&node)) {
                 *spare -= bytes;
@@ -136,6 +136,11 @@ impl Layout {
             Some(it)
         };
         std::iter::from_fn(next).collect()
+    }
+
+    /// How many of these are not away.
+    fn present(&self, nodes: &BTreeSet<NodeId>) -> usize {
+        nodes.difference(&self.away).count()
     }
 
     fn loads(&self) -> BTreeMap<NodeId, u64> {
@@ -155,26 +160,30 @@ impl Layout {
         free.copied().min_by_key(|node| loads[node])
     }
 
-    fn needed(
-        &self,
-        shard: u16,
-        voters: &BTreeSet<NodeId>,
-        loads: &BTreeMap<NodeId, u64>,
-    ) -> Option<Move> {
-        let from = voters.difference(&self.nodes).next().copied();
+    /// Of several voters that have to go, one that is away goes first: the others make the quorum for that.
+    fn needed(&self, shard: u16, loads: &BTreeMap<NodeId, u64>) -> Option<Move> {
+        let (_, voters) = &self.shards[&shard];
+        let from = voters.difference(&self.nodes).copied().min_by_key(|it| !self.away.contains(it));
         let staying = voters.intersection(&self.nodes).count();
         let to = if staying < self.voters { Some(self.lightest(shard, loads)?) } else { None };
-        (self.voters > 0 && (from.is_some() || to.is_some())).then_some(Move { shard, from, to })
+        let it = Move { shard, from, to };
+        (self.voters > 0 && from.or(to).is_some() && self.allows(&it)).then_some(it)
     }
 
-    /// A replica moves only if its node stays the heavier one, or nearly: sizes are known roughly.
+    /// Drops a voter of a shard that has too many: one that is away, or else the heaviest.
+    fn surplus(&self, shard: u16, loads: &BTreeMap<NodeId, u64>) -> Option<Move> {
+        let (_, voters) = &self.shards[&shard];
+        let from = voters.iter().copied().max_by_key(|it| (self.away.contains(it), loads.get(it)));
+        let it = Move { shard, from, to: None };
+        (voters.len() > self.voters && self.allows(&it)).then_some(it)
+    }
+
+    /// A replica moves only if its node stays the heavier one, or nearly: sizes are known roughly. A shard with a voter
+    /// away is left alone, for it would come to depend on another node.
     fn best(&self, loads: &BTreeMap<NodeId, u64>) -> Option<Move> {
-        let open = self.shards.iter().filter(|(first, _)| !self.stuck.contains(first));
-        let gains = open.filter_map(|(first, (weight, voters))| {
-            let from = *voters
-                .iter()
-                .filter(|node| !self.away.contains(node))
-                .max_by_key(|node| loads.get(node))?;
+        let healthy = self.shards.iter().filter(|(_, (_, voters))| voters.is_disjoint(&self.away));
+        let gains = healthy.filter_map(|(first, (weight, voters))| {
+            let from = *voters.iter().max_by_key(|node| loads.get(node))?;
             let to = self.lightest(*first, loads)?;
             let gap =
                 loads.get(&from)?.checked_sub(loads[&to]).filter(|gap| 2 * gap >= 3 * weight)?;
@@ -272,12 +281,33 @@ mod tests {
         assert_eq!(next(&[1, 2, 4], &[4]), None, "it waits for the node that is away");
         assert_eq!(next(&[1, 2, 4], &[1]), None, "nobody leads");
         assert_eq!(next(&[], &[]), None);
+        assert_eq!(next(&[1, 2, 4], &[2, 3]), None, "there is no quorum");
+        assert_eq!(next(&[1, 2], &[2]), None, "there would be none");
+        assert_eq!(next(&[1], &[3]), Some((Some(3), None)), "the dead one goes first");
+    }
+
+    #[test]
+    fn the_weakest_shard_that_has_a_quorum_is_repaired_first() {
+        let mut map = map(4, &[1, 2, 3]);
+        for (first, voters) in [(4096, [1, 4, 5]), (8192, [1, 2, 5])] {
+            map.rows.entry(first).or_default().voters = voters.into();
+        }
+        let moves = layout(&map, &[1, 2, 6], &[4, 5]).moves();
+        assert_eq!(Vec::from_iter(moves.iter().map(|it| it.shard)), [8192, 0, 12288]);
+    }
+
+    #[test]
+    fn only_a_move_that_is_not_needed_gives_way() {
+        let (map, it) = (map(2, &[1, 2, 3]), Move { shard: 8192, from: Some(2), to: Some(4) });
+        let keeps = |nodes| layout(&map, nodes, &[]).keeps(&it);
+        assert!(keeps(&[1, 2, 3, 4]) && keeps(&[1, 3, 4]) && !keeps(&[1, 2, 4]));
     }
 
     #[test]
     fn a_balance_waits_for_a_node_that_is_away() {
-        let layout = layout(&map(4, &[1, 2, 3]), &[1, 2, 3, 4], &[4]);
-        assert!(layout.awaits_node());
+        for away in [3, 4] {
+            assert!(layout(&map(4, &[1, 2, 3]), &[1, 2, 3, 4], &[away]).awaits_node());
+        }
     }
 
     #[test]

@@ -199,9 +199,9 @@ fn begin_move(server: &Server, map: &Map, plan: &mut Plan, asked: Move) -> Resul
         (_, Some(to)) if !layout.has_room(to, asked.shard) => {
             conflict(format!("the disk of node {to} has no room for that shard"))
         }
-        (_, Some(to)) if !layout.allows(&asked) => {
-            conflict(format!("node {to} takes no replica now, or the shard has no leader"))
-        }
+        (_, Some(to)) if !layout.allows(&asked) => conflict(format!(
+            "node {to} takes no replica now, or the shard has no leader or no quorum"
+        )),
         _ => {
             plan.moving = Some(asked);
             Ok(())

@@ -10,7 +10,7 @@ use super::balance::{self, Layout};
 use super::operator::{SHARDS_MAX, check_splittable};
 use super::{PERIOD, change_plan};
 use crate::config::Config;
-use crate::server::shards::map::{Map, Move, Plan};
+use crate::server::shards::map::{Map, Plan, Row};
 use crate::server::{Server, Shards};
 
 /// A node that has not answered for so long gets no replica, and a move to it is given up.
@@ -37,14 +37,20 @@ pub(super) async fn run(server: Arc<Server>) {
 /// The shards and the nodes as they are now, if these were to leave.
 pub(super) fn layout(shards: &Shards, config: &Config, leaving: &BTreeSet<NodeId>) -> Layout {
     let consensus = &shards.system.consensus;
-    let status = consensus.status();
+    let (status, map) = (consensus.status(), shards.map());
     let nodes = &hosts(&status) - leaving;
-    let is_away = |id: &&NodeId| {
-        **id != status.node && consensus.silence_of(**id).is_none_or(|it| it > AWAY_AFTER)
-    };
-    let away = status.members.keys().filter(is_away).copied().collect();
+    // A node that was removed by force is still among the voters of its shards.
+    let mut away = BTreeSet::from_iter(map.rows.values().flat_map(Row::voting_nodes));
+    away.extend(status.members.keys());
+    away.retain(|id| !status.members.contains_key(id) || is_silent(shards, *id));
     let spare = status.members.keys().filter_map(|id| Some((*id, consensus.spare_bytes_of(*id)?)));
-    Layout::of(&shards.map(), nodes, away, spare.collect(), config.shards.voters as usize)
+    Layout::of(&map, nodes, away, spare.collect(), config.shards.voters as usize)
+}
+
+/// Whether a member has not answered for long, or never.
+pub(super) fn is_silent(shards: &Shards, node: NodeId) -> bool {
+    let consensus = &shards.system.consensus;
+    !consensus.may_be_present(node) && consensus.silence_of(node).is_none_or(|it| it > AWAY_AFTER)
 }
 
 /// The nodes that may have replicas with data. In a large cluster those are learners of the system shard, too: also while
@@ -64,17 +70,13 @@ fn revise(server: &Server, shards: &Shards, mut plan: Plan) -> Plan {
     if !plan.splits.is_empty() && check_splittable(server).is_err() {
         plan.splits.clear();
     }
-    if !map.is_whole() {
-        return plan;
-    }
     plan.leaving.retain(|node| shards.system.consensus.glance(|it| it.members.contains_key(node)));
     let layout = layout(shards, &config, &plan.leaving);
-    let is_done =
-        |it: &Move| map.rows.get(&it.shard).is_none_or(|row| it.is_done(&row.voting_nodes()));
-    plan.moving = plan.moving.filter(|it| !is_done(it) && layout.allows(it));
+    plan.moving = plan.moving.filter(|it| layout.keeps(it));
     if plan.moving.is_none() {
-        let are_sizes_known =
-            plan.splits.is_empty() && map.rows.values().all(|row| row.bytes.is_some());
+        let are_sizes_known = plan.splits.is_empty()
+            && map.is_whole()
+            && map.rows.values().all(|row| row.bytes.is_some());
         plan.moving =
             layout.next_move(are_sizes_known && (plan.is_balancing || config.shards.balance));
         plan.is_balancing &= plan.moving.is_some() || !are_sizes_known || !layout.is_balanced();

@@ -136,7 +136,12 @@ impl fmt::Display for Move {
 }
 
 impl Move {
-    /// Whether the voters of its shard are as it wants them.
+    /// What it makes of the voters of its shard.
+    pub fn applied_to(&self, voters: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+        voters.iter().copied().filter(|node| Some(*node) != self.from).chain(self.to).collect()
+    }
+
+    /// Whether they are as it wants them.
     pub fn is_done(&self, voters: &BTreeSet<NodeId>) -> bool {
         self.from.is_none_or(|from| !voters.contains(&from))
             && self.to.is_none_or(|to| voters.contains(&to))
