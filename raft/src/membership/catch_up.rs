@@ -20,22 +20,30 @@ impl<S: StateMachine> Consensus<S> {
     pub async fn applies_late(&self, id: NodeId) -> bool {
         self.0.applies_late(id).await
     }
+
+    /// Waits until a learner has the log, as [`promote`](Self::promote) does. Unlike that, it can be given up.
+    pub async fn await_log(&self, id: NodeId) -> Result<()> {
+        self.0.await_log(id, false).await
+    }
 }
 
 impl<S: StateMachine> Inner<S> {
     /// Waits until a member may vote: it can be given a vote and, unless forced, has caught up.
     pub(super) async fn ready_to_vote(&self, id: NodeId, force: bool) -> Result<()> {
+        self.await_log(id, force).await?;
+        let begun = Instant::now();
+        while !force && begun.elapsed() < APPLYING_MAX && self.applies_late(id).await {
+            self.await_log(id, force).await?;
+        }
+        Ok(())
+    }
+
+    async fn await_log(&self, id: NodeId, force: bool) -> Result<()> {
         let has_log = |metrics: &Metrics<S>| {
             check_candidate(metrics, id, force)?;
             if force { Ok(()) } else { self.check_caught_up(metrics, id) }
         };
-        let await_log = || self.patiently(self.options().catch_up_timeout, has_log);
-        await_log().await?;
-        let begun = Instant::now();
-        while !force && begun.elapsed() < APPLYING_MAX && self.applies_late(id).await {
-            await_log().await?;
-        }
-        Ok(())
+        self.patiently(self.options().catch_up_timeout, has_log).await
     }
 
     async fn applies_late(&self, id: NodeId) -> bool {

@@ -17,7 +17,7 @@ use super::{PERIOD, catch_up};
 use crate::fault::fatal;
 use crate::keyspace::{shard, split, users};
 use crate::server::shards::Jobs;
-use crate::server::shards::map::{Map, Row};
+use crate::server::shards::map::{Map, Move, Row};
 use crate::server::{Replica, Server, Shards};
 
 /// How long a snapshot for a new replica may take.
@@ -125,6 +125,13 @@ async fn make(shards: Arc<Shards>, replica: Arc<Replica>) {
 
 async fn make_change(shards: &Shards, replica: &Replica, change: &Change) -> Outcome {
     let consensus = &replica.consensus;
+    if let Change::Promote(new) | Change::Replace(_, new) = *change {
+        let planned = shards.map().plan.moving;
+        tokio::select! {
+            () = await_another_move(shards, planned) => return Err("the move was given up".into()),
+            has_log = consensus.await_log(new) => has_log?,
+        }
+    }
     match *change {
         Change::Adopt => {
             let item = users::own_item(shards.common().request.clone());
@@ -143,6 +150,12 @@ async fn make_change(shards: &Shards, replica: &Replica, change: &Change) -> Out
         Change::Remove(old) => consensus.remove(old, false).await?,
     }
     Ok(())
+}
+
+async fn await_another_move(shards: &Shards, planned: Option<Move>) {
+    while planned.is_some() && shards.map().plan.moving == planned {
+        tokio::time::sleep(PERIOD).await;
+    }
 }
 
 /// Returns when the child leads, or should have.
