@@ -231,9 +231,14 @@ pub fn check_splittable(server: &Server) -> Result<(), Refusal> {
 pub async fn vacate(server: &Server, node: NodeId) -> Result<(), Refusal> {
     let (shards, deadline) = (server.shards.load_full(), now() + LEAVE_MAX);
     change_plan(&shards, |plan| Ok(_ = plan.leaving.insert(node))).await?;
+    // The learner of a move may be about to get its vote. Those of a node that never votes go after it.
+    let never_votes =
+        shards.system.consensus.glance(|it| it.members.get(&node).is_some_and(|it| it.replica));
+    let needs_it =
+        |row: &&Row| row.member_at(node).is_some_and(|it| !never_votes || row.voters.contains(&it));
     loop {
         let map = shards.map();
-        let left = map.rows.values().filter(|row| row.voting_nodes().contains(&node)).count();
+        let left = map.rows.values().filter(needs_it).count();
         // A child that is not in the map yet has the members of its parent.
         if left == 0 && map.is_whole() && map.plan.moving.is_none_or(|it| it.to != Some(node)) {
             return Ok(());
