@@ -227,7 +227,8 @@ pub fn check_splittable(server: &Server) -> Result<(), Refusal> {
     Err(Refusal::new(Code::Conflict, why).help(help))
 }
 
-/// Has all replicas moved off a node, and returns when it has none.
+/// Has all replicas moved off a node, and returns when it has none. A dead node whose replicas fit nowhere is not waited for,
+/// unless a shard needs it: its successor, which brings the room, may be waiting for its address.
 pub async fn vacate(server: &Server, node: NodeId) -> Result<(), Refusal> {
     let (shards, deadline) = (server.shards.load_full(), now() + LEAVE_MAX);
     change_plan(&shards, |plan| Ok(_ = plan.leaving.insert(node))).await?;
@@ -243,22 +244,26 @@ pub async fn vacate(server: &Server, node: NodeId) -> Result<(), Refusal> {
         if left == 0 && map.is_whole() && map.plan.moving.is_none_or(|it| it.to != Some(node)) {
             return Ok(());
         }
+        let layout = planner::layout(&shards, &server.config.config(), &map.plan.leaving);
+        let lacks_room = map.is_whole() && map.plan.moving.is_none() && layout.lacks_room(false);
+        if lacks_room && planner::is_silent(&shards, node) {
+            return check_dispensable(server, node).await;
+        }
         if now() > deadline {
-            let layout = planner::layout(&shards, &server.config.config(), &map.plan.leaving);
-            let how = if map.plan.moving.is_none() && layout.lacks_room(false) {
-                "fit on no other disk"
-            } else {
-                "go on leaving it"
-            };
-            let refusal = Refusal::new(
-                Code::Timeout,
-                format!("node {node} still has {left} replicas, which {how}"),
-            );
-            return Err(refusal
-                .help(format!("ask again later; or `talus cluster undrain {node}` lets it stay")));
+            return Err(not_vacant(node, left, lacks_room));
         }
         tokio::time::sleep(PERIOD).await;
     }
+}
+
+fn not_vacant(node: NodeId, left: usize, lacks_room: bool) -> Refusal {
+    let how = if lacks_room { "fit on no other disk" } else { "go on leaving it" };
+    let text = match left {
+        0 => format!("node {node} waits for the end of a split"),
+        _ => format!("node {node} still has {left} replicas, which {how}"),
+    };
+    Refusal::new(Code::Timeout, text)
+        .help(format!("ask again later; or `talus cluster undrain {node}` lets it stay"))
 }
 
 /// Whether every shard has a majority without a node, which is to lose its replicas at once.
