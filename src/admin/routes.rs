@@ -56,7 +56,7 @@ pub fn guarded() -> Router<Arc<dyn AdminBackend>> {
         .route("/v1/shards", get(shards::shards))
         .route("/v1/shards/split", post(shards::split))
         .route("/v1/shards/balance", post(shards::balance).delete(shards::pause_balance))
-        .route("/v1/shards/move", post(shards::move_replica))
+        .route("/v1/shards/move", post(shards::move_replica).delete(shards::cancel_move))
         .route("/v1/backup", get(backup::backups))
         .route("/v1/backup/jobs", get(backup::backup_jobs).post(backup::begin_backup))
         .route("/v1/backup/schedule", post(backup::schedule_backups))
@@ -112,6 +112,7 @@ pub fn guarded_for_readers() -> Router<Arc<dyn AdminBackend>> {
         shards::balance,
         shards::pause_balance,
         shards::move_replica,
+        shards::cancel_move,
         backup::backups,
         backup::backup_jobs,
         backup::begin_backup,

@@ -68,6 +68,8 @@ pub enum Reshard {
     Balance(bool),
     /// One move.
     Move(Move),
+    /// To give up the one that is under way.
+    CancelMove,
 }
 
 /// Where to split: one of the two.
@@ -131,4 +133,14 @@ pub(super) async fn pause_balance(State(backend): Backend) -> Output<Done> {
 ))]
 pub(super) async fn move_replica(State(backend): Backend, asked: Input<Move>) -> Output<Done> {
     Ok(Json(backend.reshard(Reshard::Move(asked?.0)).await?))
+}
+
+/// Gives up the move that is under way, if any, and pauses a balance. A replica that has caught up may still get its vote.
+#[utoipa::path(delete, path = "/v1/shards/move", responses(
+    (status = 200, body = Done),
+    (status = 409, body = Refusal),
+    (status = 503, body = Refusal),
+))]
+pub(super) async fn cancel_move(State(backend): Backend) -> Output<Done> {
+    Ok(Json(backend.reshard(Reshard::CancelMove).await?))
 }

@@ -431,7 +431,7 @@ async fn every_path_is_described() {
     let (_, description) = server.ask("GET /api/openapi.json", "").await;
     let paths = description["paths"].as_object().expect("paths");
     let verbs: usize = paths.values().filter_map(Value::as_object).map(serde_json::Map::len).sum();
-    assert_eq!((paths.len(), verbs), (37, 43));
+    assert_eq!((paths.len(), verbs), (37, 44));
     for path in paths.keys() {
         let path = path.replace("{id}", "3");
         let statuses = [

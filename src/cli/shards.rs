@@ -1,4 +1,4 @@
-//! `talus cluster shards`, `split`, `balance` and `move`.
+//! `talus cluster shards`, `split`, `balance`, `move` and `cancel-move`.
 
 use std::time::Duration;
 
@@ -50,6 +50,8 @@ pub enum Reshard {
         #[command(flatten)]
         patience: Patience,
     },
+    /// Give up the move that is under way, and pause a balance
+    CancelMove,
 }
 
 #[derive(Args)]
@@ -88,14 +90,17 @@ impl Reshard {
                 let asked = Move { shard: *slot, from: Some(*from), to: Some(*to) };
                 (Method::POST, "/v1/shards/move".into(), Some(json!(asked)))
             }
+            Self::CancelMove => (Method::DELETE, "/v1/shards/move".into(), None),
         })
     }
 
     pub fn waits(&self) -> bool {
-        let (Self::Split { patience, .. }
-        | Self::Balance { patience, .. }
-        | Self::Move { patience, .. }) = self;
-        !patience.no_wait
+        match self {
+            Self::Split { patience, .. }
+            | Self::Balance { patience, .. }
+            | Self::Move { patience, .. } => !patience.no_wait,
+            Self::CancelMove => false,
+        }
     }
 
     /// A cluster also becomes steady by giving up what can no longer be done.
@@ -107,6 +112,7 @@ impl Reshard {
             Self::Move { slot, from, to, .. } => shard_at(*slot)
                 .is_some_and(|it| it.voters.contains(to) && !it.voters.contains(from)),
             Self::Balance { start, .. } => !(*start && view.lacks_room),
+            Self::CancelMove => true,
         };
         let failure = Failure::new("the cluster has given this up, or has undone it");
         is_done.then_some(()).ok_or(failure.help("ask again: it says if something is in the way"))

@@ -87,12 +87,16 @@ impl Layout {
             && has_quorum(&it.applied_to(voters))
     }
 
+    /// Whether a move adds a voter that is missing, or takes one off a node that may have none.
+    pub fn needs(&self, it: &Move) -> bool {
+        it.from.is_none_or(|node| !self.nodes.contains(&node))
+    }
+
     /// Whether a move that is under way goes on. One that is only wished for gives way to one that is needed.
     pub fn keeps(&self, it: &Move) -> bool {
-        let is_needed = it.from.is_none_or(|node| !self.nodes.contains(&node));
         self.allows(it)
             && !it.is_done(&self.shards[&it.shard].1)
-            && (is_needed || self.next_move(false).is_none())
+            && (self.needs(it) || self.next_move(false).is_none())
     }
 
     /// The next move: that which the weakest shard needs, or else, if it `balances`, the one that helps most.

@@ -137,6 +137,7 @@ pub async fn reshard(server: &Server, asked: Reshard) -> Result<Done, Refusal> {
         }
         Reshard::Balance(false) => "no more moves are begun, but those that shards need".into(),
         Reshard::Move(it) => format!("slots from {}: {it}", it.shard),
+        Reshard::CancelMove => "no replica moves, unless a shard needs that".into(),
     };
     Ok(Done { message, id: None, index: None })
 }
@@ -156,7 +157,7 @@ fn change(server: &Server, map: &Map, plan: &mut Plan, asked: Reshard) -> Result
                 format!("a shard splits at a slot from 1 to {}", SLOTS - 1),
             ));
         }
-        Reshard::Balance(false) if server.config.config().shards.balance => {
+        Reshard::Balance(false) | Reshard::CancelMove if server.config.config().shards.balance => {
             return Err(Refusal::new(Code::Conflict, "the setting shards.balance is on")
                 .help("CONFIG SET shards.balance no, at every node"));
         }
@@ -165,6 +166,7 @@ fn change(server: &Server, map: &Map, plan: &mut Plan, asked: Reshard) -> Result
             return Ok(());
         }
         Reshard::Move(it) => return begin_move(server, map, plan, it),
+        Reshard::CancelMove => return cancel_move(server, plan),
     };
     if known.len() + new.len() > SHARDS_MAX {
         return Err(Refusal::new(
@@ -207,6 +209,19 @@ fn begin_move(server: &Server, map: &Map, plan: &mut Plan, asked: Move) -> Resul
             Ok(())
         }
     }
+}
+
+fn cancel_move(server: &Server, plan: &mut Plan) -> Result<(), Refusal> {
+    let layout = planner::layout(&server.shards.load(), &server.config.config(), &plan.leaving);
+    if plan.moving.is_some_and(|it| layout.needs(&it)) {
+        return Err(Refusal::new(
+            Code::Conflict,
+            "its shard needs this move, so it would begin again",
+        )
+        .help("`talus cluster undrain` lets a node stay that is leaving"));
+    }
+    (plan.moving, plan.is_balancing) = (None, false);
+    Ok(())
 }
 
 /// What knows one log only has to end before the first split.

@@ -127,11 +127,23 @@ function move(shard, takers) {
   });
 }
 
-function actions(shard, takers) {
+const cancelMove = () =>
+  confirm({
+    title: "Give the move up",
+    verb: "Give up",
+    done,
+    text: "What was copied is deleted, and a balance is paused.",
+    cli: () => cli("cluster cancel-move"),
+    act: () => ask("DELETE", "shards/move"),
+  });
+
+function actions(shard, takers, moving) {
   const others = takers.filter((id) => !shard.voters.includes(id));
   const offer = (label, onclick) => button(label, onclick, { class: "link", "aria-label": `${label} ${range(shard)}` });
   return [
-    isSplit() && others.length > 0 && offer("Move", () => move(shard, others)),
+    moving?.shard === shard.first
+      ? offer("Give up", cancelMove)
+      : isSplit() && others.length > 0 && offer("Move", () => move(shard, others)),
     shard.first < shard.last && offer("Split", () => splitOne(shard)),
   ];
 }
@@ -171,7 +183,7 @@ function slots(state, { members }) {
     ["Size", (it) => bytes(it.bytes), "number"],
     ["Requests a second", (it) => rate(it.requests_per_s), "number"],
     ["Going on", (it) => capital(it.doing ?? "–"), "text"],
-    ["Actions", (it) => actions(it, takers), "actions"],
+    ["Actions", (it) => actions(it, takers, state.moving), "actions"],
   ];
   return card(
     plural(state.shards.length, "shard"),
