@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use proto::node::v1::SnapshotFile;
 
@@ -14,8 +14,12 @@ use super::Manifest;
 /// Files that the storage engine never changes once they are written, by their extension. These
 /// may be shared by hard links; anything else is copied.
 const IMMUTABLE: [&str; 2] = ["sst", "blob"];
-/// So much is read before others get their turn on the core.
+/// For a checksum so much is read at a time …
 const BUFFER: usize = 128 << 10;
+/// … and then the disk is left alone for so many times as long, since a sync of the log waits behind reads, too …
+const REST_PER_READ: u32 = 3;
+/// … up to this, which adds some four seconds to a gigabyte: the log grows until a snapshot is done.
+const READ_REST_MAX: Duration = Duration::from_micros(400);
 /// After a file is removed, the disk is left alone for so many times as long as that took.
 const REST_PER_REMOVAL: u32 = 4;
 
@@ -83,13 +87,14 @@ pub(super) fn checksum(path: &Path) -> io::Result<(u64, u32)> {
     let mut buffer = vec![0; BUFFER];
     let (mut size, mut crc) = (0, crc32fast::Hasher::new());
     loop {
-        match file.read(&mut buffer)? {
+        let begun = Instant::now();
+        let count = file.read(&mut buffer)?;
+        size += count as u64;
+        crc.update(&buffer[..count]);
+        match count {
             0 => return Ok((size, crc.finalize())),
-            count => {
-                size += count as u64;
-                crc.update(&buffer[..count]);
-                std::thread::yield_now();
-            }
+            BUFFER => std::thread::sleep(READ_REST_MAX.min(begun.elapsed() * REST_PER_READ)),
+            _ => {}
         }
     }
 }
