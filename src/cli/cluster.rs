@@ -175,7 +175,7 @@ impl Cluster {
             None => self.shards(client, shards::moves),
             Some((method, path, body)) if asked.waits() => {
                 client.ask::<Done>(method, &path, body)?;
-                let view = shards::await_steady(client)?;
+                let view = shards::await_steady(client, asked)?;
                 self.print(&view, shards::table);
                 asked.check_done(&view).map(|()| ExitCode::SUCCESS)
             }

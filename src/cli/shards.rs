@@ -103,6 +103,12 @@ impl Reshard {
         }
     }
 
+    /// Whether a move has left the plan undone. The cluster may be far from steady then.
+    fn is_given_up(&self, view: &ShardsView) -> bool {
+        let Self::Move { slot, .. } = self else { return false };
+        view.moving.is_none_or(|it| it.shard != *slot) && self.check_done(view).is_err()
+    }
+
     /// A cluster also becomes steady by giving up what can no longer be done.
     pub fn check_done(&self, view: &ShardsView) -> Result<(), Failure> {
         let shard_at = |slot: u16| view.shards.iter().find(|shard| shard.first == slot);
@@ -123,12 +129,12 @@ pub fn look(client: &Client) -> Result<ShardsView, Failure> {
     client.ask(Method::GET, "/v1/shards", None)
 }
 
-/// Returns when nothing is left to do. Meanwhile it says what is going on whenever that changes.
-pub fn await_steady(client: &Client) -> Result<ShardsView, Failure> {
+/// Returns when nothing is left to do, or what was asked is given up. Meanwhile it says what is going on whenever that changes.
+pub fn await_steady(client: &Client, asked: &Reshard) -> Result<ShardsView, Failure> {
     let mut said = String::new();
     loop {
         let view = look(client)?;
-        if view.is_steady {
+        if view.is_steady || asked.is_given_up(&view) {
             return Ok(view);
         }
         let now = activity(&view);

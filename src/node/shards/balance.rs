@@ -3,7 +3,7 @@
 //! Invariants
 //! * No move leaves a shard with fewer voters than are wanted and can be had.
 //! * Each move that is not needed for that makes the nodes more alike, so they end.
-//! * One move holds up all others, so none is chosen or kept that its shard cannot agree on.
+//! * One move holds up all others, so none is chosen or kept for which its shard has no quorum.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -87,9 +87,10 @@ impl Layout {
             && has_quorum(&it.applied_to(voters))
     }
 
-    /// Whether a move adds a voter that is missing, or takes one off a node that may have none.
+    /// Whether a move adds a voter that is missing, takes one off a node that may have none, or has given its vote already.
     pub fn needs(&self, it: &Move) -> bool {
-        it.from.is_none_or(|node| !self.nodes.contains(&node))
+        let votes = |node| self.shards.get(&it.shard).is_some_and(|(_, all)| all.contains(&node));
+        it.from.is_none_or(|node| !self.nodes.contains(&node)) || it.to.is_some_and(votes)
     }
 
     /// Whether a move that is under way goes on. One that is only wished for gives way to one that is needed.
@@ -122,9 +123,10 @@ impl Layout {
         self.next_move(true).is_none() && !self.is_balanced()
     }
 
-    /// How many shards have too few voters.
+    /// How many shards have too few voters, without those that are away and are not to come back.
     pub fn short_of_voters(&self) -> usize {
-        self.shards.values().filter(|(_, voters)| voters.len() < self.voters).count()
+        let gone = &self.away - &self.nodes;
+        self.shards.values().filter(|(_, it)| it.difference(&gone).count() < self.voters).count()
     }
 
     /// All moves from here on.
@@ -176,10 +178,9 @@ impl Layout {
 
     /// Drops a voter of a shard that has too many: one that is away, or else the heaviest.
     fn surplus(&self, shard: u16, loads: &BTreeMap<NodeId, u64>) -> Option<Move> {
-        let (_, voters) = &self.shards[&shard];
+        let (_, voters) = self.shards.get(&shard).filter(|(_, it)| it.len() > self.voters)?;
         let from = voters.iter().copied().max_by_key(|it| (self.away.contains(it), loads.get(it)));
-        let it = Move { shard, from, to: None };
-        (voters.len() > self.voters && self.allows(&it)).then_some(it)
+        Some(Move { shard, from, to: None }).filter(|it| self.allows(it))
     }
 
     /// A replica moves only if its node stays the heavier one, or nearly: sizes are known roughly. A shard with a voter
@@ -305,6 +306,7 @@ mod tests {
         let (map, it) = (map(2, &[1, 2, 3]), Move { shard: 8192, from: Some(2), to: Some(4) });
         let keeps = |nodes| layout(&map, nodes, &[]).keeps(&it);
         assert!(keeps(&[1, 2, 3, 4]) && keeps(&[1, 3, 4]) && !keeps(&[1, 2, 4]));
+        assert!(layout(&map, &[1, 2, 4], &[]).keeps(&Move { to: Some(1), ..it }), "half made");
     }
 
     #[test]

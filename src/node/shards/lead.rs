@@ -128,6 +128,7 @@ async fn make_change(shards: &Shards, replica: &Replica, change: &Change) -> Out
     if let Change::Promote(new) | Change::Replace(_, new) = *change {
         let planned = shards.map().plan.moving;
         tokio::select! {
+            biased;
             () = await_another_move(shards, planned) => return Err("the move was given up".into()),
             has_log = consensus.await_log(new) => has_log?,
         }

@@ -204,6 +204,9 @@ fn begin_move(server: &Server, map: &Map, plan: &mut Plan, asked: Move) -> Resul
         (_, Some(to)) if !layout.allows(&asked) => conflict(format!(
             "node {to} takes no replica now, or the shard has no leader or no quorum"
         )),
+        (_, Some(to)) if planner::has_old_learner(map, &asked) => {
+            conflict(format!("node {to} still has the learner of an earlier move"))
+        }
         _ => {
             plan.moving = Some(asked);
             Ok(())

@@ -10,7 +10,7 @@ use super::balance::{self, Layout};
 use super::operator::{SHARDS_MAX, check_splittable};
 use super::{PERIOD, change_plan};
 use crate::config::Config;
-use crate::server::shards::map::{Map, Plan, Row};
+use crate::server::shards::map::{Map, Move, Plan, Row};
 use crate::server::{Server, Shards};
 
 /// A node that has not answered for so long gets no replica, and a move to it is given up.
@@ -77,11 +77,18 @@ fn revise(server: &Server, shards: &Shards, mut plan: Plan) -> Plan {
         let are_sizes_known = plan.splits.is_empty()
             && map.is_whole()
             && map.rows.values().all(|row| row.bytes.is_some());
-        plan.moving =
-            layout.next_move(are_sizes_known && (plan.is_balancing || config.shards.balance));
+        plan.moving = layout
+            .next_move(are_sizes_known && (plan.is_balancing || config.shards.balance))
+            .filter(|it| !has_old_learner(&map, it));
         plan.is_balancing &= plan.moving.is_some() || !are_sizes_known || !layout.is_balanced();
     }
     plan
+}
+
+/// Whether a move that was given up has left a learner at the target of this one. That may yet replace a voter, and must not
+/// replace a second one.
+pub(super) fn has_old_learner(map: &Map, it: &Move) -> bool {
+    map.rows.get(&it.shard).zip(it.to).is_some_and(|(row, to)| row.member_at(to).is_some())
 }
 
 /// Those that the settings call for.

@@ -132,7 +132,7 @@ const cancelMove = () =>
     title: "Give the move up",
     verb: "Give up",
     done,
-    text: "What was copied is deleted, and a balance is paused.",
+    text: "The new replica is deleted, unless it has caught up already. A balance is paused.",
     cli: () => cli("cluster cancel-move"),
     act: () => ask("DELETE", "shards/move"),
   });
