@@ -41,7 +41,7 @@ fn assert_filled(node: &Node) {
 }
 
 /// A metric of the shard that begins at a slot.
-fn of_shard(node: &Node, name: &str, first: u16) -> Option<f64> {
+pub fn of_shard(node: &Node, name: &str, first: u16) -> Option<f64> {
     node.metric(&format!("talus_shard_{name}{{shard=\"{first}\"}}"))
 }
 
@@ -57,14 +57,14 @@ fn await_shard_leader(cluster: &Cluster) -> usize {
 }
 
 /// Has the node that gets it ask for a move of the shard from slot 0; nodes are named by their places.
-fn begin_move(cluster: &Cluster, from: usize, to: usize) {
+pub fn begin_move(cluster: &Cluster, from: usize, to: usize) {
     let [from_id, to_id] = [from, to].map(|at| cluster.id(at).to_string());
     let args = ["move", "0", "--from", &from_id, "--to", &to_id, "--no-wait"];
     cluster.wait_for("a move to begin", |it| it.nodes[to].cli(&args).0 == 0);
 }
 
 /// Two shards on three nodes, and a fourth node without any.
-fn with_a_spare(args: &[&str]) -> Cluster {
+pub fn with_a_spare(args: &[&str]) -> Cluster {
     let mut cluster = Cluster::start_with(3, args);
     cluster.nodes[0].expect(&["split", "--shards", "2"], 0, &[]);
     cluster.join(args);
@@ -72,7 +72,7 @@ fn with_a_spare(args: &[&str]) -> Cluster {
     cluster
 }
 
-fn warnings(node: &Node) -> String {
+pub fn warnings(node: &Node) -> String {
     node.get("/v1/cluster")["warnings"].to_string()
 }
 

@@ -1,7 +1,7 @@
-// Eight shards at the first of two nodes: a replica is moved, and a balance is begun, paused and finished.
+// Eight shards at the first of two nodes: a move is given up, one is made, and a balance is begun, paused and finished.
 
 import assert from "node:assert/strict";
-import { agree, click, dialog, inspect, page, play, see, until, urls } from "./browser.mjs";
+import { agree, click, dialog, inspect, page, play, run, see, until, urls } from "./browser.mjs";
 
 const [url] = urls;
 const state = async () => (await fetch(`${url}/v1/shards`)).json();
@@ -12,8 +12,18 @@ async function moved() {
   return (await state()).shards.filter((it) => !it.voters.includes(1)).map((it) => it.first);
 }
 
-async function aReplicaMoves() {
+async function aMoveIsGivenUp() {
+  await run(url, "CONFIG SET shards.move_bytes_per_s 32kb");
   await page.goto(`${url}/console/#shards`);
+  await click("Move 0–2047");
+  await agree("Move");
+  await click("Give up 0–2047");
+  await agree("Give up");
+  assert.deepEqual(await moved(), []);
+  await run(url, "CONFIG SET shards.move_bytes_per_s 256kb");
+}
+
+async function aReplicaMoves() {
   await click("Move 2048–4095");
   await see("cluster move 2048 --from 1", dialog);
   await agree("Move");
@@ -38,4 +48,4 @@ async function theBalanceEnds() {
   await see("nothing would move", dialog);
 }
 
-await play(aReplicaMoves, aBalanceShowsItsPlanAndIsPaused, theBalanceEnds);
+await play(aMoveIsGivenUp, aReplicaMoves, aBalanceShowsItsPlanAndIsPaused, theBalanceEnds);
