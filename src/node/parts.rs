@@ -254,7 +254,7 @@ impl Parts {
             node: life.identity.node,
             incarnation: life.identity.starts.last(),
             threads: self.threads.clone(),
-            nodes: consensus.watch(),
+            system: consensus.clone(),
         };
         self.observers.set_origin(context.node, context.incarnation);
         let (config, peers, telemetry) =

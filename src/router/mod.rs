@@ -30,11 +30,12 @@ use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use proto::log::v1::Item;
-use raft::{NodeId, Peers, ShardId, Status, node_of};
+use raft::{Consensus, NodeId, Peers, ShardId, Status, node_of};
 use resp::ReplyError;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
+use crate::keyspace::Keyspace;
 use crate::telemetry::Metrics;
 use crate::telemetry::traces::Parent;
 use crate::threads::{Place, Threads};
@@ -80,8 +81,8 @@ pub struct RouterContext {
     pub incarnation: u64,
     /// Where its tasks run.
     pub threads: Threads,
-    /// The status of the system shard, which says where nodes are.
-    pub nodes: watch::Receiver<Status>,
+    /// The system shard, which knows the nodes.
+    pub system: Consensus<Keyspace>,
 }
 
 /// Carries the writes of this node's clients to the leader of one shard. A cheap handle.
@@ -200,10 +201,17 @@ impl Inner {
             hears.then_some((status.term, status.leader.map(node_of)))
         };
         let known = self.packer.load().as_ref().and_then(|it| it.consensus().glance(known));
-        known.unwrap_or_else(|| {
-            let (term, nodes) = &*self.guesses.lock();
-            (*term, nodes.first().copied())
-        })
+        known.unwrap_or_else(|| self.likely_leader())
+    }
+
+    /// The first guess; but if that is silent, whoever says that it leads. The map cannot tell of a new leader while the
+    /// system shard has none, and a stream to a node that hangs breaks only after seconds.
+    fn likely_leader(&self) -> (u64, Option<NodeId>) {
+        let RouterContext { system, shard, .. } = &self.context;
+        let (term, nodes) = &*self.guesses.lock();
+        let first = nodes.first().copied();
+        let silent = first.filter(|node| !system.is_present(*node));
+        (*term, silent.and_then(|_| system.claimant_of(*shard)).or(first))
     }
 
     fn accept<'i>(
@@ -267,7 +275,7 @@ impl Inner {
     }
 
     fn connect(self: &Arc<Self>, leader: NodeId, epoch: u64) -> Option<Link> {
-        let node = self.context.nodes.borrow().members.get(&leader)?.clone();
+        let node = self.context.system.glance(|it| it.members.get(&leader).cloned())?;
         let route = proto::node::v1::Route {
             cluster: self.context.cluster.clone(),
             shard: self.context.shard.0,
@@ -308,15 +316,14 @@ impl Inner {
     fn tick(self: &Arc<Self>) -> bool {
         let mut outbox = self.outbox.lock();
         outbox.expire(Instant::now());
-        if outbox.stuck() {
-            if let (_, nodes) = &mut *self.guesses.lock()
-                && !nodes.is_empty()
-            {
-                nodes.rotate_left(1);
-            }
-            let (term, leader) = self.leader();
-            outbox.route_to(term, leader);
+        if outbox.stuck()
+            && let (_, nodes) = &mut *self.guesses.lock()
+            && !nodes.is_empty()
+        {
+            nodes.rotate_left(1);
         }
+        let (term, leader) = self.leader();
+        outbox.route_to(term, leader);
         self.pump(&mut outbox);
         let is_timed = outbox.bytes() > 0;
         self.is_timed.store(is_timed, Ordering::Relaxed);

@@ -271,7 +271,7 @@ impl Parts {
             node: boot.node,
             incarnation: boot.life,
             threads: boot.threads(),
-            nodes: system.watch(),
+            system: system.clone(),
         };
         let router = Router::new(context, self.peers.clone(), Arc::clone(&boot.telemetry), LIMITS);
         if shard != ShardId::SYSTEM {

@@ -224,8 +224,8 @@ impl<S: StateMachine> Inner<S> {
 
 /// What probes have told.
 impl<S: StateMachine> Consensus<S> {
-    /// How long ago a member has answered this process; none if it never has, or if both are learners: those do not
-    /// ask each other.
+    /// How long ago a member has answered this process; none if it never has, or if both are learners: those ask each
+    /// other only after [`probe_all`](Self::probe_all).
     pub fn silence_of(&self, id: NodeId) -> Option<Duration> {
         self.probes().samples.lock().get(&node_of(id)).map(|sample| sample.answered.elapsed())
     }
@@ -249,10 +249,11 @@ impl<S: StateMachine> Consensus<S> {
         }
     }
 
-    /// Whether a node that is present, this one included, says that it leads a shard with data and has a majority.
-    pub fn is_claimed(&self, shard: ShardId) -> bool {
-        let leads = self.probes().leads.lock().contains(&shard);
-        leads || self.status().members.keys().any(|id| self.probes().claims(*id, shard))
+    /// A node that is present, this one included, and says that it leads a shard with data and has a majority.
+    pub fn claimant_of(&self, shard: ShardId) -> Option<NodeId> {
+        let probes = self.probes();
+        let own = probes.leads.lock().contains(&shard).then(|| node_of(self.node()));
+        own.or_else(|| self.status().members.into_keys().find(|id| probes.claims(*id, shard)))
     }
 
     /// A number that changes with who is present, as which process, and what it leads.

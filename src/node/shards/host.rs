@@ -90,7 +90,7 @@ impl Host {
                 return;
             }
             tokio::time::sleep(PERIOD).await;
-            if system.consensus.is_claimed(shard) {
+            if system.consensus.claimant_of(shard).is_some() {
                 led = now();
             }
         }

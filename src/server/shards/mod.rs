@@ -165,7 +165,10 @@ impl Shards {
         let route = self.route_of(slot);
         let Some(replica) = route.serving() else {
             let told = self.map.load().rows.get(&route.first()).map(|row| row.leader);
-            return told.filter(|node| self.system.consensus.is_present(*node));
+            let system = &self.system.consensus;
+            return told
+                .filter(|it| system.is_present(*it))
+                .or_else(|| system.claimant_of(route.shard));
         };
         replica.consensus.glance(|status| status.leader.map(raft::node_of))
     }
