@@ -257,24 +257,18 @@ impl Parts {
             system: consensus.clone(),
         };
         self.observers.set_origin(context.node, context.incarnation);
-        let (config, peers, telemetry) =
-            (self.live.config(), self.peers.clone(), Arc::clone(&self.telemetry));
+        let (config, telemetry) = (self.live.config(), Arc::clone(&self.telemetry));
         let bytes_max = config.limits.messages_bytes_max.as_usize();
         let broadcast = Broadcast::start(
             context.clone(),
-            &peers,
+            &self.peers,
             consensus.watch(),
             Arc::clone(&telemetry),
             bytes_max,
         );
         let limits = router_limits(&config);
         let routers = move |shard| {
-            Router::new(
-                RouterContext { shard, ..context.clone() },
-                peers.clone(),
-                Arc::clone(&telemetry),
-                limits,
-            )
+            Router::new(RouterContext { shard, ..context.clone() }, Arc::clone(&telemetry), limits)
         };
         let (router, packer) = (routers(ShardId::SYSTEM), self.packers().of(consensus, &current));
         router.attach(packer.clone());

@@ -30,7 +30,7 @@ use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use proto::log::v1::Item;
-use raft::{Consensus, NodeId, Peers, ShardId, Status, node_of};
+use raft::{Consensus, NodeId, ShardId, Status, node_of};
 use resp::ReplyError;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -94,7 +94,6 @@ pub struct Router {
 /// What the handles share; named by the packer to tell it what became of its batches.
 pub struct Inner {
     context: RouterContext,
-    peers: Peers,
     telemetry: Arc<Metrics>,
     /// That of this node's replica, while it has one.
     packer: ArcSwapOption<Packer>,
@@ -112,16 +111,10 @@ pub struct Inner {
 
 impl Router {
     /// One that knows of no leader yet.
-    pub fn new(
-        context: RouterContext,
-        peers: Peers,
-        telemetry: Arc<Metrics>,
-        limits: RouterLimits,
-    ) -> Self {
+    pub fn new(context: RouterContext, telemetry: Arc<Metrics>, limits: RouterLimits) -> Self {
         let outbox = Outbox::new(context.node, context.incarnation, limits);
         let inner = Arc::new(Inner {
             context,
-            peers,
             telemetry,
             packer: ArcSwapOption::empty(),
             guesses: Mutex::default(),
@@ -275,7 +268,6 @@ impl Inner {
     }
 
     fn connect(self: &Arc<Self>, leader: NodeId, epoch: u64) -> Option<Link> {
-        let node = self.context.system.glance(|it| it.members.get(&leader).cloned())?;
         let route = proto::node::v1::Route {
             cluster: self.context.cluster.clone(),
             shard: self.context.shard.0,
@@ -283,7 +275,7 @@ impl Inner {
             source: self.context.node,
             ..proto::node::v1::Route::default()
         };
-        let channel = self.peers.channel(&node).ok()?;
+        let channel = self.context.system.channel_to(leader)?;
         Some(Link::open(self.home(), channel, route, epoch, Arc::downgrade(self)))
     }
 

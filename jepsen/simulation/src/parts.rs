@@ -273,7 +273,7 @@ impl Parts {
             threads: boot.threads(),
             system: system.clone(),
         };
-        let router = Router::new(context, self.peers.clone(), Arc::clone(&boot.telemetry), LIMITS);
+        let router = Router::new(context, Arc::clone(&boot.telemetry), LIMITS);
         if shard != ShardId::SYSTEM {
             system.probe_all();
             router.guess(0, system.status().members.into_keys().collect());

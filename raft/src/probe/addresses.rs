@@ -11,10 +11,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use proto::node::v1 as wire;
+use tonic::transport::Channel;
 
 use super::Probes;
 use crate::consensus::Consensus;
 use crate::machine::StateMachine;
+use crate::peers::Purpose;
 use crate::types::{Membership, Node, NodeId, node_of};
 
 /// Hints that wait for the next round.
@@ -113,6 +115,12 @@ impl<S: StateMachine> Consensus<S> {
     /// Where other nodes reach a member now that the log has as `logged`.
     pub fn rpc_of(&self, id: NodeId, logged: &Node) -> String {
         self.probes().addresses.rpc_of(id, logged)
+    }
+
+    /// A connection to where a member is now, for other services than consensus.
+    pub fn channel_to(&self, id: NodeId) -> Option<Channel> {
+        let logged = self.glance(|status| status.members.get(&id).cloned())?;
+        self.0.peers().channel_for(&self.rpc_of(id, &logged), Purpose::Service).ok()
     }
 
     /// Where this node is, whatever the log says.

@@ -199,8 +199,10 @@ pub(crate) async fn run<S: StateMachine>(inner: Weak<Inner<S>>) {
         known = addresses;
         for (id, address) in candidates.into_iter().filter(|(id, _)| is_asked(id)) {
             let (sender, peers) = (inner.sender().clone(), inner.peers().clone());
+            // That it is not where it was, or was said to be, means nothing.
+            let is_its = address == probes.addresses.rpc_of(id, &status.members[&id]);
             let asked = async move {
-                if probe(&sender, &peers, id, &address).await.is_err() {
+                if probe(&sender, &peers, id, &address).await.is_err() && is_its {
                     sender.probes.note_gone(id);
                 }
             };

@@ -321,12 +321,11 @@ impl Shards {
 
     /// The way to a node, and what is to be said to it about a shard.
     fn call(&self, node: NodeId, shard: ShardId) -> Option<(Channel, wire::Route)> {
-        let address = self.system.consensus.glance(|status| status.members.get(&node).cloned())?;
         let cluster = self.system.identity.cluster().0.to_vec().into();
         let source = self.system.identity.node;
         let route =
             wire::Route { cluster, shard: shard.0, target: node, source, ..Default::default() };
-        Some((self.system.peers.channel(&address).ok()?, route))
+        Some((self.system.consensus.channel_to(node)?, route))
     }
 
     /// The shard that another node asks for, if it is served here.
