@@ -46,8 +46,13 @@ async fn look_after_all(parts: &Parts, map: &Map) -> io::Result<()> {
     let stores = || {
         parts.replicas().iter().map(|it| (it.consensus.shard(), it.current.load_full())).collect()
     };
+    // Far sooner than in the server, so that parents often apply a split after the child has begun empty.
+    let is_stalled =
+        |shard| parts.replica(shard).is_some_and(|it| it.consensus.status().leader.is_none());
     for (first, row) in &map.rows {
-        if let Some(new) = rules::missing(parts.boot.node, *first, row, &parts.roster, stores) {
+        if let Some(new) =
+            rules::missing(parts.boot.node, *first, row, &parts.roster, stores, is_stalled)
+        {
             parts.roster.bear(ShardId::from_slot(*first), new.member, new.since, |_| Ok(()))?;
         }
     }

@@ -165,7 +165,17 @@ impl Host {
             let open = self.shards.replicas().into_iter();
             open.map(|it| (it.consensus.shard(), it.current.load_full())).collect()
         };
-        rules::missing(self.shards.system.identity.node, first, row, &self.roster, stores)
+        let is_stalled = |shard: ShardId| {
+            shard.first_slot().is_some_and(|it| self.shards.route_of(it).unled() >= UNLED_MAX)
+        };
+        rules::missing(
+            self.shards.system.identity.node,
+            first,
+            row,
+            &self.roster,
+            stores,
+            is_stalled,
+        )
     }
 
     async fn create(self: Arc<Self>, first: u16, Listed { member, since, .. }: Listed) {

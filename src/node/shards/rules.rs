@@ -2,7 +2,8 @@
 //! simulation goes by the same rules as the server.
 //!
 //! Invariants
-//! * No replica begins empty while an older one at its node has its first slot: that may yet bear it.
+//! * No replica begins empty while an older one at its node has its first slot: that may yet bear it, which spares a
+//!   copy. Unless the older one is stalled, for then the child may need this vote.
 //! * Only a row that is later than the one which made a replica can end it.
 //! * A shard that is not settled neither splits nor changes its members.
 
@@ -40,20 +41,24 @@ pub enum Change {
     Remove(NodeId),
 }
 
-/// The replica that a row gives a node, if that is to begin empty now. `stores` are those of the replicas that are open there.
+/// The replica that a row gives a node, if that is to begin empty now. `stores` are those of the replicas that are open there;
+/// one `is_stalled` if it has had no leader for long.
 pub fn missing(
     node: NodeId,
     first: u16,
     row: &Row,
     roster: &Roster,
     stores: impl FnOnce() -> BTreeMap<ShardId, Arc<Store>>,
+    is_stalled: impl Fn(ShardId) -> bool,
 ) -> Option<Listed> {
     let member = row.member_at(node).filter(|it| roster.admits(ShardId::from_slot(first), *it))?;
     let stores = stores();
-    let may_bear = |store: &Arc<Store>| store.applied().is_some() && store.slots().contains(&first);
+    let may_bear = |(shard, store): (&ShardId, &Arc<Store>)| {
+        store.applied().is_some() && store.slots().contains(&first) && !is_stalled(*shard)
+    };
     // One that is yet to be opened may, too. It is looked for last, for it may have been born just now.
     let is_closed = |(shard, _): &(ShardId, Listed)| !stores.contains_key(shard);
-    let is_free = !stores.values().any(may_bear) && !roster.running().iter().any(is_closed);
+    let is_free = !stores.iter().any(may_bear) && !roster.running().iter().any(is_closed);
     is_free.then_some(Listed { member, since: row.version, is_removed: false })
 }
 
