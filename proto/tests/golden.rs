@@ -200,6 +200,7 @@ fn probes() {
         leads: vec![],
         applied: None,
         spare_bytes: None,
+        lacks_snapshot: false,
     };
     check("node.ProbeReply", reply);
     check(
@@ -208,6 +209,10 @@ fn probes() {
     );
     check("node.ProbeReply-applied", node::ProbeReply { applied: Some(300), ..Default::default() });
     check("node.ProbeReply-priority", node::ProbeReply { priority: Some(0), ..Default::default() });
+    check(
+        "node.ProbeReply-snapshot",
+        node::ProbeReply { lacks_snapshot: true, ..Default::default() },
+    );
 }
 
 #[test]

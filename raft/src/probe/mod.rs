@@ -282,6 +282,14 @@ impl<S: StateMachine> Consensus<S> {
         }
     }
 
+    /// Whether the other voters that have a snapshot to send are a majority with this one.
+    pub async fn has_quorum_of_snapshots(&self) -> bool {
+        let voters = self.status().voters;
+        let others = voters.iter().filter(|id| **id != self.node() && self.is_present(**id));
+        let replies = futures::future::join_all(others.map(|id| self.0.ask(*id))).await;
+        replies.iter().flatten().filter(|it| !it.lacks_snapshot).count() >= voters.len() / 2
+    }
+
     pub(crate) fn answer_probe(
         &self,
         route: &wire::Route,
@@ -307,6 +315,7 @@ impl<S: StateMachine> Consensus<S> {
             priority: Some(self.priority_of(self.node())),
             leads: probes.leads.lock().iter().map(|shard| shard.0).collect(),
             applied: Some(self.applied()),
+            lacks_snapshot: self.0.snapshots.current().is_none(),
         })
     }
 

@@ -24,6 +24,8 @@ use crate::server::{Replica, Server, Shards};
 const SNAPSHOT_MAX: Duration = Duration::from_secs(600);
 /// So many splits are begun by one node at a time: each holds up its shard while files are flushed and linked.
 const SPLITS_MAX: usize = 2;
+/// Within so many periods a new shard has a leader, and its first snapshots.
+const BIRTH_PERIODS_MAX: u32 = 20;
 
 type Outcome = Result<(), Box<dyn std::error::Error + Send + Sync>>;
 
@@ -161,7 +163,9 @@ async fn await_another_move(shards: &Shards, planned: Option<Move>) {
 
 /// Returns when the child leads, or should have.
 async fn split_at(shards: &Shards, replica: &Replica, at: u16) -> Outcome {
-    const BIRTH_MAX: u32 = 20;
+    if replica.consensus.shard() != ShardId::SYSTEM {
+        await_first_snapshots(replica).await?;
+    }
     let members = replica.consensus.status();
     // A member that lags will need one from before the split. And it flushes now, not while the shard waits for it.
     replica.consensus.snapshot(SNAPSHOT_MAX).await?;
@@ -171,10 +175,22 @@ async fn split_at(shards: &Shards, replica: &Replica, at: u16) -> Outcome {
             .replica(ShardId::from_slot(at))
             .is_some_and(|it| it.consensus.glance(|it| it.leader.is_some()))
     };
-    for _ in (0..BIRTH_MAX).take_while(|_| !has_leader()) {
+    for _ in (0..BIRTH_PERIODS_MAX).take_while(|_| !has_leader()) {
         tokio::time::sleep(PERIOD).await;
     }
     Ok(())
+}
+
+/// A parent takes no snapshot until it is settled. Should this node die before, the next leader may have to send one to get the
+/// quorum for that.
+async fn await_first_snapshots(replica: &Replica) -> Outcome {
+    for _ in 0..BIRTH_PERIODS_MAX {
+        if replica.consensus.has_quorum_of_snapshots().await {
+            return Ok(());
+        }
+        tokio::time::sleep(PERIOD).await;
+    }
+    Err("too few voters have taken their first snapshot".into())
 }
 
 async fn add_learner(shards: &Shards, replica: &Replica, node: NodeId) -> Outcome {
