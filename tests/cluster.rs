@@ -93,6 +93,8 @@ mod shards;
 mod shards_faults;
 #[path = "cluster/shards_limits.rs"]
 mod shards_limits;
+#[path = "cluster/shards_outages.rs"]
+mod shards_outages;
 #[path = "cluster/shards_plan.rs"]
 mod shards_plan;
 #[path = "cluster/sources.rs"]

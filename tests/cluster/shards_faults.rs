@@ -46,7 +46,7 @@ pub fn of_shard(node: &Node, name: &str, first: u16) -> Option<f64> {
 }
 
 /// The place of the node that leads the shard from slot 0.
-fn await_shard_leader(cluster: &Cluster) -> usize {
+pub fn await_shard_leader(cluster: &Cluster) -> usize {
     let leader = || cluster.nodes.iter().position(|it| of_shard(it, "leads", 0) == Some(1.0));
     let found = std::cell::Cell::new(None);
     cluster.wait_for("a leader of the shard", |_| {

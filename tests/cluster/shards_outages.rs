@@ -1,0 +1,75 @@
+//! A shard that has a quorum serves, whatever has become of its parent or of the system shard.
+
+use std::path::PathBuf;
+
+use crate::processes::{Cluster, Node, free_port};
+use crate::shards::{await_steady, await_votes};
+use crate::shards_faults::{await_shard_leader, begin_move, of_shard, with_a_spare};
+
+#[test]
+fn a_child_does_not_wait_for_a_parent_that_has_no_quorum() {
+    let mut cluster = with_a_spare(&[]);
+    cluster.join(&[]);
+    await_votes(&cluster);
+    assert_eq!(cluster.nodes[0].say("SET c 1"), "OK");
+    cluster.nodes[2].kill();
+    cluster.wait_for("the split", |it| it.nodes[0].cli(&["split", "--at", "4096"]).0 == 0);
+    begin_move(&cluster, 1, 3);
+    cluster.wait_for("the move", |it| of_shard(&it.nodes[1], "votes", 0).is_none());
+    // The child is left with the second node and the third, which knows of no split.
+    [0, 3].into_iter().for_each(|at| cluster.nodes[at].kill());
+    cluster.nodes[2].restart();
+    cluster.wait_for("the child", |it| it.nodes[2].say("GET c") == "1");
+    assert_eq!(cluster.nodes[2].say("INCR c"), "2");
+
+    // Now the parent applies the split there, which must not set the child back.
+    [0, 3].into_iter().for_each(|at| cluster.nodes[at].restart());
+    await_steady(&cluster, 3);
+    cluster.assert_equal_digests();
+    assert_eq!(cluster.nodes[2].say("GET c"), "2");
+}
+
+#[test]
+fn a_node_without_a_replica_finds_a_new_leader_that_cannot_tell_the_map() {
+    let mut cluster = with_a_spare(&[]);
+    (0..2).for_each(|_| cluster.join(&[]));
+    await_votes(&cluster);
+    assert_eq!(cluster.nodes[3].say("INCR b"), "1");
+    let leader = await_shard_leader(&cluster);
+    cluster.nodes[4..].iter_mut().for_each(Node::kill);
+    cluster.nodes[leader].freeze();
+    assert_eq!(cluster.nodes[3].say("INCR b"), "2");
+}
+
+#[test]
+fn a_node_is_found_at_an_address_that_the_system_shard_cannot_log() {
+    let args = ["--shards=2", "--set=shards.voters=1"];
+    let mut cluster = Cluster::start_with(1, &args);
+    await_steady(&cluster, 2);
+    (0..3).for_each(|_| cluster.join(&args));
+    await_votes(&cluster);
+    assert_eq!(cluster.nodes[1].say("SET b 1"), "OK");
+    [0, 2, 3].into_iter().for_each(|at| cluster.nodes[at].kill());
+    cluster.nodes[0].port = free_port();
+    cluster.nodes[0].restart();
+    cluster.wait_for("a read", |it| it.nodes[1].say("GET b") == "1");
+    assert_eq!(cluster.nodes[1].say("INCR b"), "2");
+}
+
+fn paths_in(dir: PathBuf) -> impl Iterator<Item = PathBuf> {
+    std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path())
+}
+
+#[test]
+fn a_shard_splits_only_when_its_next_leader_would_have_a_snapshot_to_send() {
+    let cluster = Cluster::start(2);
+    cluster.nodes[0].expect(&["split", "--shards", "2", "--no-wait"], 0, &[]);
+    let dir_of = |node: &Node, name: &str| {
+        paths_in(node.dir().join("life-1")).find(|it| it.file_stem().unwrap() == name)
+    };
+    cluster.wait_for("the child", |it| dir_of(&it.nodes[0], "shard-8193").is_some());
+    for node in &cluster.nodes {
+        let mut snapshots = paths_in(dir_of(node, "shard-1").unwrap().join("snapshots"));
+        assert!(snapshots.any(|it| !it.ends_with("building")));
+    }
+}
