@@ -104,11 +104,11 @@ async fn house<S: StateMachine>(inner: Weak<Inner<S>>, growth: Arc<Growth>) {
             inner.want_snapshot();
             (bytes, since, interval) = (growth.total(), Instant::now(), Duration::MAX);
         }
-        if inner.snapshots.current().is_none() && metrics.snapshot.is_some() {
-            // It was only promised.
-            inner.want_snapshot();
-        }
         inner.take_wanted_snapshot().await;
+        if inner.snapshots.current().is_none() && metrics.snapshot.is_some() {
+            // It was only promised, perhaps for all that is applied.
+            let _ = inner.raft().trigger().snapshot().await;
+        }
         let purged = metrics.purged.map_or(0, |id| id.index);
         growth.forget(purged);
         // Only what a snapshot holds may go.
