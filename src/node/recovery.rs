@@ -105,11 +105,14 @@ fn lost_in_shards(shards: &Shards) -> Result<String, Refusal> {
         replica.consensus.glance(|it| it.last_log.saturating_sub(it.applied))
     };
     let unsure: u64 = shards.replicas().iter().map(unsure).sum();
-    // After a crash a parent may not know any more that its split was committed. It has the slots again.
+    // A parent that has missed its split, or has forgotten in a crash that it was committed, still has the slots.
     let is_dropped =
         |route: &&Arc<Route>| route.replica().is_some() && !kept.contains(&route.shard);
     let line = |route: &Arc<Route>| {
-        format!("\n - all writes to the shard from slot {} since it has split off", route.first())
+        format!(
+            "\n - all writes to the shard from slot {} since it has split off, and those that its parent lacks",
+            route.first()
+        )
     };
     let dropped: String = shards.routes().iter().filter(is_dropped).map(line).collect();
     Ok(format!(

@@ -167,6 +167,7 @@ impl Host {
         };
         let is_stalled = |shard: ShardId| {
             shard.first_slot().is_some_and(|it| self.shards.route_of(it).unled() >= UNLED_MAX)
+                && self.shards.system.consensus.claimant_of(shard).is_none()
         };
         rules::missing(
             self.shards.system.identity.node,

@@ -84,7 +84,11 @@ fn shard_view(map: &Map, first: u16, row: &Row, seen: Option<&Seen>) -> ShardVie
 
 /// What this node says if replicas here have long had no leader.
 pub fn warning(shards: &Shards) -> Option<String> {
-    let first = shards.routes().iter().find(|route| route.unled() >= UNLED_MAX)?.first();
+    let first = shards
+        .routes()
+        .iter()
+        .find(|it| it.unled() >= UNLED_MAX && it.serving().is_some())?
+        .first();
     let node = shards.system.identity.node;
     Some(format!(
         "node {node} hears no leader of the shard from slot {first}; talus cluster shards"

@@ -411,7 +411,7 @@ impl Route {
     fn end_second(&self) {
         let all = self.requests();
         self.requests[1].store(all - self.requests[2].swap(all, Relaxed), Relaxed);
-        let is_unled = self.serving().is_some_and(|replica| !replica.is_led());
+        let is_unled = self.replica().is_some_and(|replica| !replica.is_led());
         self.unled_s.store(if is_unled { self.unled().as_secs() + 1 } else { 0 }, Relaxed);
     }
 
@@ -420,7 +420,7 @@ impl Route {
         self.requests[0].load(Relaxed)
     }
 
-    /// For how long the replica that serves here has had no leader.
+    /// For how long the replica here has had no leader, or has been far behind it.
     pub fn unled(&self) -> Duration {
         Duration::from_secs(self.unled_s.load(Relaxed))
     }
