@@ -109,7 +109,7 @@ impl Reading<'_> {
 
 /// The sources of the first queries of one shard.
 async fn prepare(
-    server: &super::Server,
+    server: &Arc<super::Server>,
     shards: &Shards,
     route: &Route,
     queries: Vec<&Query>,
@@ -118,12 +118,21 @@ async fn prepare(
     let Some(replica) = route.serving() else {
         // Scripts go through the log there, and what follows must not be read before them.
         let items: Vec<_> =
-            queries.into_iter().take_while(|it| !it.command.is_script()).map(item_of).collect();
+            queries.iter().copied().take_while(|it| !it.command.is_script()).map(item_of).collect();
         if items.is_empty() || shards.system.serves().is_err() {
             return Vec::new();
         }
-        let replies = shards::fetch(server, shards, route, &Vec::from_iter(&items)).await;
-        return replies.unwrap_or_default().into_iter().map(Source::Reply).collect();
+        let items = Vec::from_iter(&items);
+        let replies = match shards::fetch(server, shards, route, &items).await {
+            // The first waits for all, or each would wait in its turn for a shard that is down.
+            Err(_) => {
+                Box::pin(shards::read(server, shards, route, &items[..1], queries[0].consistency))
+                    .await
+            }
+            fetched => fetched,
+        };
+        let replies = replies.unwrap_or_else(|error| vec![error.into(); items.len()]);
+        return replies.into_iter().map(Source::Reply).collect();
     };
     match catch_up_anonymously(&replica, queries[0].consistency).await {
         Ok(()) => vec![Source::Here(replica); queries.len()],

@@ -1,10 +1,11 @@
-//! A shard that has a quorum serves, whatever has become of its parent or of the system shard.
+//! A shard that has a quorum serves, whatever has become of its parent, of another one, or of the system shard.
 
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
-use crate::processes::{Cluster, Node, free_port};
-use crate::shards::{await_steady, await_votes};
-use crate::shards_faults::{await_shard_leader, begin_move, of_shard, with_a_spare};
+use crate::processes::{Cluster, Node, flat, free_port};
+use crate::shards::{await_steady, await_votes, play};
+use crate::shards_faults::{await_shard_leader, begin_move, of_shard, warnings, with_a_spare};
 
 #[test]
 fn a_child_does_not_wait_for_a_parent_that_has_no_quorum() {
@@ -54,6 +55,32 @@ fn a_node_is_found_at_an_address_that_the_system_shard_cannot_log() {
     cluster.nodes[0].restart();
     cluster.wait_for("a read", |it| it.nodes[1].say("GET b") == "1");
     assert_eq!(cluster.nodes[1].say("INCR b"), "2");
+}
+
+/// The shard of `b` is left with its replica at the third node, and that of `a` has a quorum. The first node has only that.
+fn with_a_shard_down() -> Cluster {
+    let mut cluster = with_a_spare(&[]);
+    cluster.join(&[]);
+    await_votes(&cluster);
+    for (from, to) in [(0, 3), (1, 4)] {
+        begin_move(&cluster, from, to);
+        cluster.wait_for("the move", |it| of_shard(&it.nodes[from], "votes", 0).is_none());
+    }
+    cluster.nodes[3..].iter_mut().for_each(Node::kill);
+    cluster.wait_for("the outage", |it| warnings(&it.nodes[0]).contains("hears no leader"));
+    cluster
+}
+
+#[test]
+fn a_pipeline_waits_only_once_for_a_shard_that_is_down() {
+    let cluster = with_a_shard_down();
+    let mut client = cluster.nodes[0].client().unwrap();
+    play(&mut client, "SET a 1 → OK");
+    let reads = [vec![vec!["GET", "b"]; 20], vec![vec!["GET", "a"]]].concat();
+    let (begun, replies) = (Instant::now(), client.pipeline(&reads).unwrap());
+    assert!(begun.elapsed() < Duration::from_secs(30), "each has waited for three seconds");
+    assert!(replies[..20].iter().all(|it| flat(it).starts_with("CLUSTERDOWN")));
+    assert_eq!(flat(&replies[20]), "1");
 }
 
 fn paths_in(dir: PathBuf) -> impl Iterator<Item = PathBuf> {

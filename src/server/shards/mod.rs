@@ -40,8 +40,8 @@ pub(super) use dispatch::Way;
 pub use jobs::Jobs;
 use map::Map;
 pub use relay::{ChangesStream, listen_regularly, serve_changes};
-pub(super) use remote::fetch;
 pub use remote::serve_read;
+pub(super) use remote::{fetch, read};
 
 /// Makes the router of a shard.
 pub type Routers = Box<dyn Fn(ShardId) -> Router + Send + Sync>;

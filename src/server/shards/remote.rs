@@ -32,7 +32,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 ///
 /// # Errors
 /// `CLUSTERDOWN` when no replica can be read in time.
-pub(super) async fn read(
+pub async fn read(
     server: &Arc<Server>,
     shards: &Shards,
     route: &Route,
