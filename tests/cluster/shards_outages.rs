@@ -83,6 +83,15 @@ fn a_pipeline_waits_only_once_for_a_shard_that_is_down() {
     assert_eq!(flat(&replies[20]), "1");
 }
 
+#[test]
+fn a_shard_that_is_down_does_not_keep_waking_the_waiters_of_another() {
+    let cluster = with_a_shard_down();
+    let applied = || of_shard(&cluster.nodes[0], "applied_index", 8192).unwrap();
+    let before = applied();
+    assert!(!cluster.nodes[0].ask(&["BLPOP", "a", "4"]).is_error());
+    assert!(applied() - before < 8.0, "{} entries", applied() - before);
+}
+
 fn paths_in(dir: PathBuf) -> impl Iterator<Item = PathBuf> {
     std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path())
 }

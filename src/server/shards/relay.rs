@@ -40,6 +40,8 @@ const LINGER: Duration = Duration::from_secs(60);
 const PERIOD: Duration = Duration::from_millis(250);
 /// How long a stream may take to begin.
 const BEGIN_MAX: Duration = Duration::from_secs(1);
+/// A replica that has had no leader for so long begins none: it would end it at once, and each time all waiters ask again.
+const UNLED_MAX: Duration = Duration::from_secs(2);
 
 /// What a node sends to one that listens.
 pub type ChangesStream = BoxStream<'static, Result<Changed, Status>>;
@@ -208,9 +210,12 @@ pub async fn listen_regularly(server: Arc<Server>) {
 /// Begins a stream to another node.
 ///
 /// # Errors
-/// When the shard is not served here.
+/// When the shard is not served here, or has no leader.
 pub fn serve_changes(shards: &Shards, asked: &wire::Route) -> Result<ChangesStream, Status> {
     let (route, _) = shards.asked_for(Some(asked))?;
+    if route.unled() >= UNLED_MAX {
+        return Err(Status::unavailable("the shard has no leader"));
+    }
     let (listener, changes) = mpsc::channel(WAITING_MAX);
     let _ = listener.try_send(Changed::default());
     let mut listeners = route.relay.listeners.lock();
