@@ -4,28 +4,37 @@
 //! names a node of the old cluster or an index in another shard's log.
 
 use std::io;
+use std::ops::Range;
 
 use bytes::Bytes;
 use raft::sync_dir;
-use storage::Store;
+use storage::{Store, Txn};
 
 use super::shard::{self, Common};
 use super::{Home, fault, sessions};
 
-/// Makes a copy of a store the first one of a home, with this record of what is applied. `common` is that of the
-/// system shard.
+/// Makes a copy of some or all `slots` of a store the first one of a home, with this record of what is applied. `common` is
+/// that of the system shard.
 ///
 /// # Errors
 /// Those of the file system.
-pub fn copy(store: &Store, home: &Home, common: &Common, record: Bytes) -> io::Result<()> {
+pub fn copy(
+    store: &Store,
+    slots: Range<u16>,
+    home: &Home,
+    common: &Common,
+    record: Bytes,
+) -> io::Result<()> {
     let dir = home.current_dir()?;
     store.checkpoint(&dir).map_err(fault)?;
     let copy = home.open()?;
     let is_system = !copy.is_split() || copy.slots().is_empty();
-    // Consensus begins with a snapshot, and a parent takes none before it is settled. Its child is founded with it.
-    let foreign = copy.count_foreign().map_err(fault)?;
-    let mut txn = copy.begin();
-    txn.settle(&foreign).map_err(fault)?;
+    let mut txn = settle(&copy)?;
+    if slots != store.slots() {
+        txn.narrow(slots);
+        copy.commit(txn, record.clone()).map_err(fault)?;
+        txn = settle(&copy)?;
+    }
     if is_system {
         shard::forget_notes(&mut txn).map_err(fault)?;
     } else {
@@ -35,6 +44,14 @@ pub fn copy(store: &Store, home: &Home, common: &Common, record: Bytes) -> io::R
     copy.commit(txn, record).map_err(fault)?;
     copy.close().map_err(fault)?;
     dir.parent().map_or(Ok(()), sync_dir)
+}
+
+/// Consensus begins with a snapshot, and a parent takes none before it is settled. Its child is founded with it.
+fn settle(store: &Store) -> io::Result<Txn<'_>> {
+    let foreign = store.count_foreign().map_err(fault)?;
+    let mut txn = store.begin();
+    txn.settle(&foreign).map_err(fault)?;
+    Ok(txn)
 }
 
 #[cfg(test)]
@@ -56,7 +73,7 @@ mod tests {
         assert!(parent.is_new_parent() && parent.stats().keys() == 2);
 
         std::fs::create_dir(dir.path().join("new")).unwrap();
-        copy(&parent, &home("new"), &Common::default(), record).unwrap();
+        copy(&parent, 0..0, &home("new"), &Common::default(), record).unwrap();
         let founded = home("new").open().unwrap();
         assert!(founded.is_settled() && founded.stats().keys() == 0);
     }

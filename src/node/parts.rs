@@ -397,7 +397,7 @@ impl Parts {
         let old = Arc::clone(&shards.system);
         let (me, store) = (old.identity.node, old.current.load_full());
         let founder = self.prepare_founder(me).map_err(|e| e.to_string())?;
-        let shard_at = move |first| shards.store_at(first).ok_or(ErrorKind::NotFound.into());
+        let shard_at = move |first| shards.newest_from(first).ok_or(ErrorKind::NotFound.into());
         let copied = tokio::task::spawn_blocking(move || founder.copy(&store, shard_at));
         copied.await.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
         let name = old.identity.cluster_name.clone();

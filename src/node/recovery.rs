@@ -93,21 +93,20 @@ fn lost_in_log(status: &Status) -> String {
 fn lost_in_shards(shards: &Shards) -> Result<String, Refusal> {
     let (mut kept, mut next) = (Vec::new(), shards.system.current.load().slots().end);
     while next < SLOTS {
-        let store = shards.store_at(next).ok_or_else(|| {
+        let (store, slots) = shards.newest_from(next).ok_or_else(|| {
             let text = format!("this node has no replica of the shard from slot {next}");
             Refusal::new(Code::Conflict, text)
                 .help("ask one that has all shards; if there is none, restore a backup")
         })?;
-        kept.push(ShardId::from_slot(next));
-        next = store.slots().end;
+        kept.push(ShardId::from_slot(store.slots().start));
+        next = slots.end;
     }
     let unsure = |replica: &Arc<Replica>| {
         replica.consensus.glance(|it| it.last_log.saturating_sub(it.applied))
     };
     let unsure: u64 = shards.replicas().iter().map(unsure).sum();
-    // A parent that has missed its split, or has forgotten in a crash that it was committed, still has the slots.
-    let is_dropped =
-        |route: &&Arc<Route>| route.replica().is_some() && !kept.contains(&route.shard);
+    // Its slots are taken from a parent that has missed the split.
+    let is_dropped = |route: &&Arc<Route>| !kept.contains(&route.shard);
     let line = |route: &Arc<Route>| {
         format!(
             "\n - all writes to the shard from slot {} since it has split off, and those that its parent lacks",

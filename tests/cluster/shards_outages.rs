@@ -7,12 +7,14 @@ use crate::processes::{Cluster, Node, flat, free_port};
 use crate::shards::{await_steady, await_votes, play};
 use crate::shards_faults::{await_shard_leader, begin_move, of_shard, warnings, with_a_spare};
 
-#[test]
-fn a_child_does_not_wait_for_a_parent_that_has_no_quorum() {
+/// The third node has the shard of `c` beside a parent that has missed the split. The first and the fourth are down.
+fn with_a_stalled_parent() -> Cluster {
     let mut cluster = with_a_spare(&[]);
     cluster.join(&[]);
     await_votes(&cluster);
-    assert_eq!(cluster.nodes[0].say("SET c 1"), "OK");
+    assert_eq!(cluster.nodes[0].say("MSET a 1 b 1 c 1"), "OK");
+    assert_eq!(cluster.nodes[2].say("MGET a b c"), "1 1 1");
+    assert_eq!(cluster.nodes[2].say("SAVE"), "OK");
     cluster.nodes[2].kill();
     cluster.wait_for("the split", |it| it.nodes[0].cli(&["split", "--at", "4096"]).0 == 0);
     begin_move(&cluster, 1, 3);
@@ -22,7 +24,22 @@ fn a_child_does_not_wait_for_a_parent_that_has_no_quorum() {
     cluster.nodes[2].restart();
     cluster.wait_for("the child", |it| it.nodes[2].say("GET c") == "1");
     assert_eq!(cluster.nodes[2].say("INCR c"), "2");
+    cluster
+}
 
+#[test]
+fn a_survivor_keeps_the_writes_to_a_child_whose_parent_has_missed_the_split() {
+    let mut cluster = with_a_stalled_parent();
+    assert_eq!(cluster.nodes[2].say("GET c"), "2");
+    [1, 4].into_iter().for_each(|at| cluster.nodes[at].kill());
+    let survivor = &cluster.nodes[2];
+    survivor.expect(&["recover", "--unsafe"], 0, &["has given up"]);
+    play(&mut survivor.client().unwrap(), "MGET a b c → 1 1 2 \n DBSIZE → 3 \n INCR c → 3");
+}
+
+#[test]
+fn a_child_does_not_wait_for_a_parent_that_has_no_quorum() {
+    let mut cluster = with_a_stalled_parent();
     // Now the parent applies the split there, which must not set the child back.
     [0, 3].into_iter().for_each(|at| cluster.nodes[at].restart());
     await_steady(&cluster, 3);

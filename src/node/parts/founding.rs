@@ -4,6 +4,7 @@
 //! The map is empty at first, as after the first split; the leaders fill it.
 
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -29,7 +30,7 @@ impl Parts {
         let founder = self.prepare_founder(1).map_err(data_failure)?;
         let copied = tokio::task::spawn_blocking(move || {
             let store = founder.open(&seed)?;
-            founder.copy(&store, |first| founder.open(&Seed::shard_beside(&seed, first)))?;
+            founder.copy(&store, |first| founder.open_shard(&seed, first))?;
             keyspace::last_incarnation(&store, 1)
         });
         let copied = copied.await.unwrap_or_else(|error| Err(error.into()));
@@ -60,31 +61,39 @@ pub(super) struct Founder {
 
 impl Founder {
     /// Makes copies of stores its first state: of that of a system shard, and of those that `shard_at` has for the first
-    /// slots of the others.
+    /// slots of the others, each with the slots to take from it.
     pub fn copy(
         &self,
         system: &Store,
-        shard_at: impl Fn(u16) -> io::Result<Arc<Store>>,
+        shard_at: impl Fn(u16) -> io::Result<(Arc<Store>, Range<u16>)>,
     ) -> io::Result<()> {
         let index = system.applied().as_ref().map_or(Ok(0), raft::applied_index)?;
         let common = Common::of(&system.view(0, 0), index).map_err(io::Error::other)?;
-        let copy = |store: &Store, dir: &Path| {
+        let copy = |store: &Store, slots: Range<u16>, dir: &Path| {
             let home = Home::new(dir.into(), self.options.clone(), self.shared.clone());
             let record = raft::founding_record(store.applied(), self.id, self.node.clone())?;
             std::fs::create_dir_all(dir)?;
-            keyspace::founding::copy(store, &home, &common, record)
+            keyspace::founding::copy(store, slots, &home, &common, record)
         };
-        copy(system, &self.dir.join("shard-0"))?;
+        copy(system, system.slots(), &self.dir.join("shard-0"))?;
         let (roster, mut next) = (Roster::open(&self.dir)?, system.slots().end);
         while next < SLOTS {
-            let store = shard_at(next)?;
-            if store.slots().start != next || store.slots().is_empty() {
+            let (store, slots) = shard_at(next)?;
+            if slots.start != next || slots.is_empty() {
                 return Err(io::Error::other(format!("no shard begins at slot {next}")));
             }
-            roster.bear(ShardId::from_slot(next), self.id, 0, |dir| copy(&store, dir))?;
-            next = store.slots().end;
+            roster.bear(ShardId::from_slot(next), self.id, 0, |dir| {
+                copy(&store, slots.clone(), dir)
+            })?;
+            next = slots.end;
         }
         Ok(())
+    }
+
+    fn open_shard(&self, seed: &Path, first: u16) -> io::Result<(Arc<Store>, Range<u16>)> {
+        let store = self.open(&Seed::shard_beside(seed, first))?;
+        let slots = store.slots();
+        Ok((store, slots))
     }
 
     /// The store in a directory of a seed.

@@ -19,9 +19,9 @@ mod relay;
 mod remote;
 pub mod survey;
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -217,10 +217,16 @@ impl Shards {
         route.replica().filter(|_| route.shard == shard)
     }
 
-    /// The store here of the shard that begins at a slot, unless it has yet to get its data.
-    pub fn store_at(&self, first: u16) -> Option<Arc<Store>> {
-        let store = self.replica(ShardId::from_slot(first))?.current.load_full();
-        store.applied().is_some().then_some(store)
+    /// The store here that has the newest data of a slot, and the slots from there on of which it does. A parent that has missed
+    /// its split still has those of its child, as they were before.
+    pub fn newest_from(&self, first: u16) -> Option<(Arc<Store>, Range<u16>)> {
+        let filled = |route: &Arc<Route>| {
+            Some(route.replica()?.current.load_full()).filter(|it| it.applied().is_some())
+        };
+        let stores = Vec::from_iter(self.routes().iter().filter_map(filled));
+        let store = stores.iter().rfind(|it| it.slots().contains(&first))?;
+        let later = stores.iter().map(|it| it.slots().start).filter(|start| *start > first);
+        Some((Arc::clone(store), first..later.fold(store.slots().end, u16::min)))
     }
 
     /// All replicas that run here, that of the system shard first.
