@@ -143,7 +143,7 @@ pub(super) async fn preflight(server: &Arc<Server>, action: &Action) -> Result<P
     let checked = match *action {
         Action::AddLearner { ref member } => check_address(member, &status),
         Action::Transfer { to } => consensus.check_transfer(to).await.map(|to| member = Some(to)),
-        Action::Drain { id, .. } => drain::check(&facts, id),
+        Action::Drain { id, .. } => drain::check(server, facts.clone(), id),
         Action::Undrain { .. } => Ok(()),
         Action::Rebuild { id } => Ok(verify::check_rebuild(server, &facts, id).await?),
         Action::Remove { id, .. } if !status.voters.contains(&id) => Ok(()),

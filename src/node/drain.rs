@@ -38,7 +38,7 @@ pub(super) async fn begin(server: &Arc<Server>, id: NodeId, force: bool) -> Resu
     let is_behind = |member: &MemberView| member.state == State::CatchingUp;
     loop {
         let facts = facts(server).await;
-        match check(&facts, id) {
+        match check(server, facts.clone(), id) {
             Err(refusal)
                 if !force && (now() > deadline || !facts.members.iter().any(is_behind)) =>
             {
@@ -81,8 +81,14 @@ pub(super) async fn set(server: &Arc<Server>, id: NodeId, drained: bool) -> Resu
     orders::give(server, id, Order::Drain { drained }).await
 }
 
-/// Whether the others are a quorum without a member, none of them behind or drained.
-pub(super) fn check(facts: &ClusterFacts, id: NodeId) -> Result<(), MembershipError> {
+/// Whether the others are a quorum without a member, none of them behind or drained; also after the move that is under way.
+pub(super) fn check(
+    server: &Server,
+    mut facts: ClusterFacts,
+    id: NodeId,
+) -> Result<(), MembershipError> {
+    let moved = server.shards.load().map().after_move();
+    facts.voter_sets.extend(moved.map(|(_, voters)| Vec::from_iter(voters)));
     let stays = |member: &MemberView| member.id != id && member.state == State::Healthy;
     let Quorum { reachable, voters, needed, .. } = facts.quorum(stays);
     if reachable >= needed || !facts.voter_sets.concat().contains(&id) {

@@ -40,6 +40,19 @@ fn the_target_of_a_move_is_removed_when_it_can_get_no_vote_any_more() {
 }
 
 #[test]
+fn a_voter_and_the_target_of_a_move_are_not_drained_together() {
+    let mut cluster = with_a_spare(&["--set=shards.move_bytes_per_s=64kb"]);
+    cluster.join(&[]);
+    await_votes(&cluster);
+    let node = &cluster.nodes[0];
+    fill_with(node, (0..160).map(|it| format!("{{b}}{it}")));
+    begin_move(&cluster, 0, 3);
+    let [voter, target] = [1, 3].map(|at| cluster.id(at).to_string());
+    cluster.wait_for("a drain", |_| node.cli(&["drain", &voter]).0 == 0);
+    node.expect(&["drain", &target], 3, &["no quorum"]);
+}
+
+#[test]
 fn a_shard_without_a_quorum_does_not_keep_another_from_being_repaired() {
     let mut cluster = with_a_spare(&[]);
     let [second, third, fourth] = [1, 2, 3].map(|at| cluster.id(at).to_string());

@@ -104,6 +104,12 @@ impl Map {
     pub fn row_of(&self, slot: u16) -> Option<(u16, &Row)> {
         self.rows.range(..=slot).next_back().map(|(first, row)| (*first, row))
     }
+
+    /// The shard that moves, and the nodes of its voters afterwards. It may have them already.
+    pub fn after_move(&self) -> Option<(u16, BTreeSet<NodeId>)> {
+        let it = self.plan.moving?;
+        Some((it.shard, it.applied_to(&self.rows.get(&it.shard)?.voting_nodes())))
+    }
 }
 
 impl Row {
