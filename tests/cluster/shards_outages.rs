@@ -109,6 +109,13 @@ fn a_shard_that_is_down_does_not_keep_waking_the_waiters_of_another() {
     assert!(applied() - before < 8.0, "{} entries", applied() - before);
 }
 
+#[test]
+fn wait_counts_the_quorum_of_a_shard_that_is_down() {
+    let cluster = with_a_shard_down();
+    let mut client = cluster.nodes[0].client().unwrap();
+    play(&mut client, "SET a 1 → OK \n WAIT 1 5000 → 1 \n WAIT 2 100 → 1");
+}
+
 fn paths_in(dir: PathBuf) -> impl Iterator<Item = PathBuf> {
     std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path())
 }

@@ -12,6 +12,7 @@ use resp::{Reply, ReplyError};
 
 use super::blocked::{self, Unblock};
 use crate::keyspace::Keyspace;
+use crate::server::shards::map::Map;
 use crate::server::shards::survey::Seen;
 use crate::server::{Client, Server, reads};
 
@@ -100,7 +101,9 @@ async fn in_all_shards(
     let mut over = std::pin::pin!(deadline(timeout_ms));
     loop {
         let having = |(first, seen): (u16, Seen)| {
-            let Some(leader) = seen.replica.filter(|it| it.leads) else { return 0 };
+            let Some(leader) = seen.replica.filter(|it| it.leads) else {
+                return sure_to_have(&shards.map(), first);
+            };
             let goal = *goals.entry(first).or_insert(leader.applied);
             leader.matched.iter().filter(|matched| **matched >= goal).count() as u64
         };
@@ -123,6 +126,13 @@ async fn in_all_shards(
             how = waiting.ended() => return if let Unblock::Error = how { Err(blocked::unblocked()) } else { Ok(reached) },
         }
     }
+}
+
+/// How many members besides the leader have what a shard has acknowledged, by the size of its quorum.
+fn sure_to_have(map: &Map, first: u16) -> u64 {
+    let told = map.rows.get(&first).map_or(0, |row| row.voters.len());
+    let moved = map.after_move().filter(|(shard, _)| *shard == first);
+    moved.map_or(told, |(_, voters)| told.min(voters.len())) as u64 / 2
 }
 
 /// Looks again after twice the time, up to a limit, until enough members have the entry. That of a node which
