@@ -3,6 +3,7 @@
 //! A connection reads from one replica, whose state only moves on: so its reads are monotonic at every level (with
 //! shards: while no replica comes to its node). Where a level cannot be met without asking, the read takes the barrier, which meets all of them.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -50,7 +51,12 @@ pub async fn catch_up_anonymously(
         }
         Consistency::Stale => replica.serves(),
         _ => barrier(replica).await,
+    }?;
+    // All threads that read share it.
+    if !replica.was_read.load(Relaxed) {
+        replica.was_read.store(true, Relaxed);
     }
+    Ok(())
 }
 
 /// Members of earlier versions forget in a restart that they have granted a lease.

@@ -40,6 +40,8 @@ pub struct Replica {
     pub wal: Wal,
     /// Keeps what the archive lacks of its log.
     pub hold: Hold,
+    /// Set by reads, and cleared by whoever invalidates the caches of clients for its sake.
+    pub(super) was_read: AtomicBool,
     pub(super) digests: Digests,
     pub(super) pause: Arc<Pause>,
     life: Arc<Mutex<Life>>,
@@ -70,6 +72,7 @@ impl Replica {
             peers,
             wal,
             hold: Hold::default(),
+            was_read: false.into(),
             digests: Digests::default(),
             pause: Arc::default(),
             life: Arc::new(Mutex::new(life)),
@@ -92,6 +95,7 @@ impl Replica {
             peers: self.peers.clone(),
             wal: self.wal.clone(),
             hold: Hold::default(),
+            was_read: false.into(),
             digests: Digests::default(),
             pause: Arc::clone(&self.pause),
             life: Arc::clone(&self.life),

@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use resp::{Protocol, Reply};
+
 use crate::processes::{Cluster, Node, flat, free_port};
 use crate::shards::{await_steady, await_votes, play};
 use crate::shards_faults::{await_shard_leader, begin_move, of_shard, warnings, with_a_spare};
@@ -74,8 +76,8 @@ fn a_node_is_found_at_an_address_that_the_system_shard_cannot_log() {
     assert_eq!(cluster.nodes[1].say("INCR b"), "2");
 }
 
-/// The shard of `b` is left with its replica at the third node, and that of `a` has a quorum. The first node has only that.
-fn with_a_shard_down() -> Cluster {
+/// The shard of `a` is on the first three nodes, that of `b` on the last three.
+fn with_shards_apart() -> Cluster {
     let mut cluster = with_a_spare(&[]);
     cluster.join(&[]);
     await_votes(&cluster);
@@ -83,6 +85,12 @@ fn with_a_shard_down() -> Cluster {
         begin_move(&cluster, from, to);
         cluster.wait_for("the move", |it| of_shard(&it.nodes[from], "votes", 0).is_none());
     }
+    cluster
+}
+
+/// That of `b` is left with its replica at the third node.
+fn with_a_shard_down() -> Cluster {
+    let mut cluster = with_shards_apart();
     cluster.nodes[3..].iter_mut().for_each(Node::kill);
     cluster.wait_for("the outage", |it| warnings(&it.nodes[0]).contains("hears no leader"));
     cluster
@@ -104,9 +112,11 @@ fn a_pipeline_waits_only_once_for_a_shard_that_is_down() {
 fn a_shard_that_is_down_does_not_keep_waking_the_waiters_of_another() {
     let cluster = with_a_shard_down();
     let applied = || of_shard(&cluster.nodes[0], "applied_index", 8192).unwrap();
-    let before = applied();
-    assert!(!cluster.nodes[0].ask(&["BLPOP", "a", "4"]).is_error());
-    assert!(applied() - before < 8.0, "{} entries", applied() - before);
+    for node in [&cluster.nodes[0], &cluster.nodes[2]] {
+        let before = applied();
+        assert!(!node.ask(&["BLPOP", "a", "6"]).is_error());
+        assert!(applied() - before < 6.0, "{} entries", applied() - before);
+    }
 }
 
 #[test]
@@ -114,6 +124,40 @@ fn wait_counts_the_quorum_of_a_shard_that_is_down() {
     let cluster = with_a_shard_down();
     let mut client = cluster.nodes[0].client().unwrap();
     play(&mut client, "SET a 1 → OK \n WAIT 1 5000 → 1 \n WAIT 2 100 → 1");
+}
+
+fn invalidation(keys: Reply) -> Reply {
+    Reply::Push(vec![Reply::bulk("invalidate"), keys])
+}
+
+#[test]
+fn caches_and_waiters_hear_that_their_shard_has_gone_down() {
+    let mut cluster = with_shards_apart();
+    let mut lost = cluster.nodes.split_off(3);
+    let node = &cluster.nodes[2];
+    let mut cache = node.client().unwrap();
+    cache.hello(Protocol::Resp3).unwrap();
+    play(&mut cache, "CLIENT TRACKING ON → OK \n GET b → Null");
+    std::thread::scope(|scope| {
+        let waiter = scope.spawn(|| node.ask(&["BLPOP", "b", "0"]));
+        cluster.wait_for("a waiter", |_| node.number("blocked_clients") == 1);
+        lost.iter_mut().for_each(Node::kill);
+        assert!(waiter.join().unwrap().is_error());
+    });
+    assert_eq!(cache.receive().unwrap(), invalidation(Reply::Null));
+}
+
+#[test]
+fn a_shard_that_is_down_empties_caches_only_when_it_was_read() {
+    let cluster = with_a_shard_down();
+    let node = &cluster.nodes[2];
+    let mut cache = node.client().unwrap();
+    cache.hello(Protocol::Resp3).unwrap();
+    play(&mut cache, "CLIENT TRACKING ON → OK \n GET a → Null");
+    play(&mut node.client().unwrap(), "GET b → CLUSTERDOWN \n SET a 1 → OK");
+    assert_eq!(cache.receive().unwrap(), invalidation(Reply::Array(vec![Reply::bulk("a")])));
+    play(&mut cache, "CLIENT CONSISTENCY stale → OK \n GET b → Null");
+    assert_eq!(cache.receive().unwrap(), invalidation(Reply::Null));
 }
 
 fn paths_in(dir: PathBuf) -> impl Iterator<Item = PathBuf> {

@@ -6,6 +6,7 @@
 //! * The changes of a shard come from one source at a time: the replica here if it serves, else one stream.
 //! * Whenever the source changes, or may have missed anything, observers are told as of a snapshot: waiters ask again,
 //!   and caches are invalidated.
+//! * While the replica here hears no leader, no value of its shard stays in a client's cache.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -19,7 +20,7 @@ use parking_lot::Mutex;
 use proto::log::v1::Origin;
 use proto::node::v1::cluster_client::ClusterClient;
 use proto::node::v1::{self as wire, Changed, KeyChange, Publication, ScriptRead, WaitAttempt};
-use raft::NodeId;
+use raft::{NodeId, ShardId};
 use storage::{Change, Kind, Message, Store, Touched};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
@@ -105,16 +106,20 @@ impl Shards {
         }
     }
 
-    /// Whether every replica here at which clients read hears of a leader. Those that do not end their streams.
-    pub(in crate::server) fn are_in_touch(&self) -> bool {
-        let is_cut_off = |route: &&Arc<Route>| {
-            route
-                .serving()
-                .is_some_and(|it| !it.consensus.is_resting() && it.consensus.contact().is_err())
-        };
-        let end_streams = |route: &Arc<Route>| route.relay.listeners.lock().clear();
-        self.system.consensus.is_alone_awake()
-            || self.routes.load().iter().filter(is_cut_off).map(end_streams).count() == 0
+    /// The shards whose replicas here serve clients, but hear of no leader. They end their streams.
+    pub(in crate::server) fn cut_off(&self) -> BTreeSet<ShardId> {
+        if self.system.consensus.is_alone_awake() {
+            return BTreeSet::new();
+        }
+        let routes = self.routes.load();
+        let unled = routes.iter().filter(|route| route.serving().is_some_and(|it| !it.is_led()));
+        unled.inspect(|it| it.relay.listeners.lock().clear()).map(|it| it.shard).collect()
+    }
+
+    /// Whether a client may have got a value of a shard since this was last asked: from its replica here, or from a leader.
+    fn may_have_answered(&self, shard: ShardId) -> bool {
+        self.replica(shard).is_some_and(|it| it.was_read.swap(false, Relaxed))
+            || self.system.consensus.claimant_of(shard).is_some()
     }
 
     /// A client needs changes from now on. Returns when the streams have begun that were missing, or could not.
@@ -188,6 +193,7 @@ impl Shards {
 
 /// Listens while this node has clients that need it, also to shards that are new or have left it.
 pub async fn listen_regularly(server: Arc<Server>) {
+    let mut cut_off = BTreeSet::new();
     loop {
         sleep(PERIOD).await;
         let (shards, observers) = (server.shards.load_full(), &server.observers);
@@ -195,7 +201,9 @@ pub async fn listen_regularly(server: Arc<Server>) {
         if !shards.is_split() {
             continue;
         }
-        if !shards.are_in_touch() {
+        let before = std::mem::replace(&mut cut_off, shards.cut_off());
+        let answered = cut_off.iter().filter(|shard| shards.may_have_answered(**shard)).count();
+        if answered > 0 || !cut_off.is_subset(&before) {
             observers.tracking.invalidate_all();
         }
         if observers.waiters.has_any()

@@ -21,12 +21,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use storage::{Store, Touched};
+use storage::{Store, Touched, slot_of};
 use tokio::sync::Notify;
 
 use super::look::LOG_TIME;
 use super::reads::barrier;
-use super::{Server, now};
+use super::{Server, Shards, now};
 use crate::commands::{Wait, Want};
 use crate::keyspace::Attempt;
 use queues::Queues;
@@ -153,12 +153,22 @@ async fn watch_cluster(server: &Server) {
     loop {
         tokio::time::sleep(Duration::from_secs(1)).await;
         let replica = server.replica.load_full();
-        let is_cut_off =
-            async || barrier(&replica).await.is_err() || !server.shards.load().are_in_touch();
-        if waiters.has_any() && is_cut_off().await {
+        if waiters.has_any() && barrier(&replica).await.is_err() {
             waiters.wake_all();
         }
+        wake_cut_off(waiters, &server.shards.load());
         let members = replica.consensus.status().members;
         waiters.change(|queues| queues.pass_over(|node| !members.contains_key(&node)));
+    }
+}
+
+/// The same for the waiters of single shards.
+fn wake_cut_off(waiters: &Waiters, shards: &Shards) {
+    let cut_off = shards.cut_off();
+    if !cut_off.is_empty() {
+        waiters
+            .queues
+            .lock()
+            .wake_own(|key| cut_off.contains(&shards.route_of(slot_of(key)).shard));
     }
 }

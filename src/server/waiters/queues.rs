@@ -242,6 +242,15 @@ impl Queues {
         self.own.values().for_each(|wake| wake.notify_one());
     }
 
+    /// Wakes the waiters of this node that wait under certain keys, and those whose attempt it has not seen.
+    pub fn wake_own(&self, concerns: impl Fn(&[u8]) -> bool) {
+        for (id, wake) in &self.own {
+            if self.waiters.get(id).is_none_or(|it| it.keys.iter().any(|key| concerns(key))) {
+                wake.notify_one();
+            }
+        }
+    }
+
     /// Whether anybody waits to take something from a key.
     pub fn has_takers(&self, db: u32, key: &[u8]) -> bool {
         let queues = self.dbs.get(&db).and_then(|keys| keys.get(key));
