@@ -72,8 +72,9 @@ fn surplus(shards: &Shards) -> Vec<(Consensus<Keyspace>, NodeId)> {
     if system.status().members.keys().all(|id| system.leaderships_of(*id) + 2 > own) {
         return surplus;
     }
-    let is_busy =
-        |first| map.plan.moving.is_some_and(|it| it.shard == first) || !map.plan.splits.is_empty();
+    let is_led = |slot: &u16| system.claimant_of(shards.route_of(*slot).shard).is_some();
+    let is_splitting = map.plan.splits.iter().any(is_led);
+    let is_busy = |first| is_splitting || map.plan.moving.is_some_and(|it| it.shard == first);
     let replicas = shards
         .routes()
         .iter()

@@ -160,6 +160,24 @@ fn a_shard_that_is_down_empties_caches_only_when_it_was_read() {
     assert_eq!(cache.receive().unwrap(), invalidation(Reply::Null));
 }
 
+#[test]
+fn a_large_shard_splits_although_another_is_down_and_cannot() {
+    let cluster = with_a_shard_down();
+    let node = &cluster.nodes[0];
+    node.expect(&["split", "--at", "4096", "--no-wait"], 0, &[]);
+    for at in 0..400 {
+        let value = String::from_iter((0..1000).map(|_| rand::random::<u64>().to_string()));
+        let key = format!("key{at}");
+        if storage::slot_of(key.as_bytes()) >= 8192 {
+            assert!(!node.ask(&["SET", &key, &value]).is_error());
+        }
+    }
+    for node in &cluster.nodes[..3] {
+        assert_eq!(node.say("CONFIG SET shards.split_bytes 1mb"), "OK");
+    }
+    cluster.wait_for("the split", |_| of_shard(node, "votes", 12288).is_some());
+}
+
 fn paths_in(dir: PathBuf) -> impl Iterator<Item = PathBuf> {
     std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path())
 }

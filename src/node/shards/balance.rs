@@ -80,11 +80,20 @@ impl Layout {
                 && self.spare.get(&node) != Some(&0)
         };
         let Some((_, voters)) = self.shards.get(&it.shard) else { return false };
-        let has_quorum = |voters: &BTreeSet<NodeId>| 2 * self.present(voters) > voters.len();
-        !self.leaderless.contains(&it.shard)
+        self.is_up(it.shard)
             && it.to.is_none_or(can_take)
-            && has_quorum(voters)
-            && has_quorum(&it.applied_to(voters))
+            && self.has_quorum(&it.applied_to(voters))
+    }
+
+    /// Whether the shard of a slot has a leader and a quorum, or nothing is known of it.
+    pub fn is_up(&self, slot: u16) -> bool {
+        self.shards.range(..=slot).next_back().is_none_or(|(first, (_, voters))| {
+            !self.leaderless.contains(first) && self.has_quorum(voters)
+        })
+    }
+
+    fn has_quorum(&self, voters: &BTreeSet<NodeId>) -> bool {
+        2 * self.present(voters) > voters.len()
     }
 
     /// Whether a move adds a voter that is missing, takes one off a node that may have none, or has given its vote already.

@@ -63,20 +63,24 @@ fn hosts(system: &Status) -> BTreeSet<NodeId> {
 
 fn revise(server: &Server, shards: &Shards, mut plan: Plan) -> Plan {
     let (map, config) = (shards.map(), server.config.config());
+    plan.leaving.retain(|node| shards.system.consensus.glance(|it| it.members.contains_key(node)));
+    let layout = layout(shards, &config, &plan.leaving);
+    // Nothing waits for a shard that is down.
+    let is_splitting = |plan: &Plan| plan.splits.iter().any(|slot| layout.is_up(*slot));
     plan.splits.retain(|slot| !map.rows.contains_key(slot));
-    if plan.splits.is_empty() {
-        plan.splits = unasked_splits(shards, &map, &config);
+    if !is_splitting(&plan) {
+        let room = SHARDS_MAX.saturating_sub(map.rows.len() + plan.splits.len());
+        let unasked = unasked_splits(shards, &map, &config).into_iter();
+        plan.splits.extend(unasked.filter(|slot| layout.is_up(*slot)).take(room));
     }
     if !plan.splits.is_empty() && check_splittable(server).is_err() {
         plan.splits.clear();
     }
-    plan.leaving.retain(|node| shards.system.consensus.glance(|it| it.members.contains_key(node)));
-    let layout = layout(shards, &config, &plan.leaving);
     plan.moving = plan.moving.filter(|it| layout.keeps(it));
     if plan.moving.is_none() {
-        let are_sizes_known = plan.splits.is_empty()
+        let are_sizes_known = !is_splitting(&plan)
             && map.is_whole()
-            && map.rows.values().all(|row| row.bytes.is_some());
+            && map.rows.iter().all(|(first, row)| row.bytes.is_some() || !layout.is_up(*first));
         plan.moving = layout
             .next_move(are_sizes_known && (plan.is_balancing || config.shards.balance))
             .filter(|it| !has_old_learner(&map, it));
@@ -105,8 +109,7 @@ fn unasked_splits(shards: &Shards, map: &Map, config: &Config) -> BTreeSet<u16> 
         .rows
         .iter()
         .filter(|(first, row)| row.bytes.is_some_and(is_large) && row.end - **first > 1);
-    let middles = large.map(|(first, row)| first.midpoint(row.end));
-    middles.take(SHARDS_MAX.saturating_sub(map.rows.len())).collect()
+    large.map(|(first, row)| first.midpoint(row.end)).collect()
 }
 
 #[cfg(test)]
