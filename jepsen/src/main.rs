@@ -100,6 +100,9 @@ struct Common {
     /// Shards that a cluster begins with; the fault split makes more
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=64))]
     shards: u32,
+    /// Faults and rests last so many times as long: fewer fit into --time, and suites take longer
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    stretch: u32,
     /// Nodes speak TLS with each other; what they need is made for each run
     #[arg(long, value_enum)]
     tls: Option<Tls>,
@@ -295,6 +298,7 @@ impl Common {
             nodes: 3,
             shards: self.shards,
             seconds: 0,
+            stretch: self.stretch,
             seed,
             dir: whole(&out)?,
             mode: self.mode(),

@@ -104,6 +104,13 @@ impl Plan {
         }
         Ok(plan)
     }
+
+    /// The same with each fault, and each rest, so many times as long.
+    #[must_use]
+    pub fn stretched(self, times: u32) -> Self {
+        let stretch = |it: Step| Step { start: it.start * times, end: it.end * times, ..it };
+        Self { steps: self.steps.into_iter().map(stretch).collect() }
+    }
 }
 
 impl Step {

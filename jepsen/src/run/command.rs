@@ -15,6 +15,7 @@ pub fn of(config: &Config) -> String {
     words
         .push(format!("--nodes {} --time {} --seed {}", config.nodes, config.seconds, config.seed));
     words.extend((config.shards > 1).then(|| format!("--shards {}", config.shards)));
+    words.extend((config.stretch > 1).then(|| format!("--stretch {}", config.stretch)));
     words.push(format!("--rate {} --concurrency {}", config.rate, config.concurrency));
     words.push(format!("--mode {}", mode(config.mode)));
     words.push(target(&config.target));

@@ -58,6 +58,8 @@ pub struct Config {
     pub shards: u32,
     /// Seconds under load.
     pub seconds: u64,
+    /// Faults last so many times as long as usual, and are fewer by that.
+    pub stretch: u32,
     /// What everything random is drawn from.
     pub seed: u64,
     /// Where everything goes.
@@ -161,9 +163,10 @@ impl Config {
 
     /// What breaks, and when.
     pub fn plan(&self) -> Result<Plan, String> {
-        let length = Duration::from_secs(self.seconds);
+        let length = Duration::from_secs(self.seconds) / self.stretch;
         let voters = self.options().voters();
         Plan::of_shards(self.seed, &self.nemeses, length, self.nodes, voters, self.liveness)
+            .map(|plan| plan.stretched(self.stretch))
     }
 
     /// The cluster that this needs.
@@ -297,6 +300,16 @@ mod tests {
         let options = options.map(|it| it.options()).map(|it| (it.shards, it.voters()));
         assert_eq!(options, [(None, 5), (Some(1), 3), (Some(8), 3)]);
         assert!(command::of(&asked(8, &[])).contains(" --shards 8 "));
+    }
+
+    #[test]
+    fn faults_that_are_stretched_last_longer_and_end_in_time() {
+        let config =
+            Config { nemeses: vec!["kill".to_owned()], seconds: 600, stretch: 12, ..config() };
+        let steps = config.plan().unwrap().steps;
+        assert!((steps[0].end - steps[0].start).as_secs() >= 60);
+        assert!(steps.iter().all(|step| step.end.as_secs() <= 600));
+        assert!(command::of(&config).contains(" --stretch 12 "));
     }
 
     #[test]

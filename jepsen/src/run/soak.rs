@@ -48,7 +48,7 @@ fn draw(base: &Config, faults: &[String], number: usize, rng: &mut ChaCha8Rng) -
         // Among three, replicas have nowhere to move.
         nodes: if rng.random_bool(0.5) && shards == 1 { 3 } else { 5 },
         shards,
-        seconds: SECONDS,
+        seconds: SECONDS * u64::from(base.stretch),
         seed: rng.random(),
         liveness: rng.random_ratio(1, 4) || base.liveness,
         dir: base.dir.join(format!("{number:03}-{}", workload.name)),
