@@ -73,8 +73,8 @@ fn surplus(shards: &Shards) -> Vec<(Consensus<Keyspace>, NodeId)> {
         return surplus;
     }
     let is_led = |slot: &u16| system.claimant_of(shards.route_of(*slot).shard).is_some();
-    let is_splitting = map.plan.splits.iter().any(is_led);
-    let is_busy = |first| is_splitting || map.plan.moving.is_some_and(|it| it.shard == first);
+    let is_splitting = map.plan.splits.iter().any(|slot| is_led(slot) && !map.moves(*slot));
+    let is_busy = |first| is_splitting || map.moves(first);
     let replicas = shards
         .routes()
         .iter()

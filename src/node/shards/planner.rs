@@ -65,8 +65,9 @@ fn revise(server: &Server, shards: &Shards, mut plan: Plan) -> Plan {
     let (map, config) = (shards.map(), server.config.config());
     plan.leaving.retain(|node| shards.system.consensus.glance(|it| it.members.contains_key(node)));
     let layout = layout(shards, &config, &plan.leaving);
-    // Nothing waits for a shard that is down.
-    let is_splitting = |plan: &Plan| plan.splits.iter().any(|slot| layout.is_up(*slot));
+    // Nothing waits for a shard that is down, or is being copied.
+    let is_splitting =
+        |plan: &Plan| plan.splits.iter().any(|slot| layout.is_up(*slot) && !map.moves(*slot));
     plan.splits.retain(|slot| !map.rows.contains_key(slot));
     if !is_splitting(&plan) {
         let room = SHARDS_MAX.saturating_sub(map.rows.len() + plan.splits.len());

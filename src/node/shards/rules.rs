@@ -122,15 +122,17 @@ pub fn next_change(
     if common.is_news_to(&store.view(0, 0)).unwrap_or_else(|fault| fatal(&fault)) {
         return Some(Change::Adopt);
     }
+    let for_good: BTreeSet<_> = system.glance(|it| {
+        it.members.iter().filter(|(_, node)| node.replica).map(|(id, _)| *id).collect()
+    });
+    // The child would have the learner of a move, too, and send it all the data once more.
+    let is_copied = own.glance(|it| it.learners.iter().any(|id| !for_good.contains(&node_of(*id))));
     // From the middle, so that the halves go on side by side.
     let splits = Vec::from_iter(map.plan.splits.range(slots.start + 1..slots.end));
-    if let Some(at) = splits.get(splits.len() / 2) {
+    if let Some(at) = splits.get(splits.len() / 2).filter(|_| !is_copied) {
         return Some(Change::Split(**at));
     }
     let moving = map.plan.moving.filter(|it| it.shard == slots.start);
-    let for_good = system.glance(|it| {
-        it.members.iter().filter(|(_, node)| node.replica).map(|(id, _)| *id).collect()
-    });
     own.glance(|status| change_of_members(status, moving, &for_good))
 }
 

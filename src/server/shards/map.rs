@@ -105,6 +105,11 @@ impl Map {
         self.rows.range(..=slot).next_back().map(|(first, row)| (*first, row))
     }
 
+    /// Whether the move that is under way is of the shard of a slot.
+    pub fn moves(&self, slot: u16) -> bool {
+        self.row_of(slot).zip(self.plan.moving).is_some_and(|((first, _), it)| first == it.shard)
+    }
+
     /// The shard that moves, and the nodes of its voters afterwards. It may have them already.
     pub fn after_move(&self) -> Option<(u16, BTreeSet<NodeId>)> {
         let it = self.plan.moving?;
