@@ -49,7 +49,7 @@ impl<S: StateMachine> Consensus<S> {
         if Mutant::LongLease.is_on() && status.is_leader() {
             return Ok(());
         }
-        if self.refuses_entries() {
+        if self.is_out_of_room() {
             return Err(Lost::DiskFull);
         }
         judge(&status, self.leader_silence(), arriving, patience)

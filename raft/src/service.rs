@@ -212,9 +212,8 @@ impl<S: StateMachine> consensus_server::Consensus for ConsensusService<S> {
         let whole = manifest.clone();
         let offered = crate::beside::blocking(move || receiver.offer(vote, manifest)).await;
         Ok(Response::new(match offered {
-            Ok((_, files)) if !consensus.admits_snapshot(whole.bytes_of(&files)) => {
-                let refused = "its disk has no room for it".into();
-                wire::SnapshotWants { refused, ..Default::default() }
+            Ok((_, files)) if let Err(why) = consensus.reserve_room(whole.bytes_of(&files)) => {
+                wire::SnapshotWants { refused: why.into(), ..Default::default() }
             }
             Ok((transfer, files)) => wire::SnapshotWants { transfer, files, ..Default::default() },
             Err(error) => wire::SnapshotWants { refused: error.to_string(), ..Default::default() },
@@ -351,6 +350,9 @@ async fn receive<S: StateMachine>(
     mut rest: Streaming<wire::SnapshotChunk>,
 ) -> std::io::Result<crate::types::Vote> {
     let transfer = consensus.receiver().begin(first.transfer)?;
+    // Only from now on: a sender may die after its offer.
+    let mut room =
+        consensus.reserve_room(transfer.missing_bytes()).map_err(std::io::Error::other)?;
     let _task = consensus.begin("receiving a snapshot");
     let (vote, begun) = (transfer.vote(), Instant::now());
     let (chunks, queue) = mpsc::channel(CHUNKS_MAX);
@@ -360,6 +362,7 @@ async fn receive<S: StateMachine>(
         let mut next = Some(first);
         while let Some(chunk) = next {
             count_received(consensus, &chunk);
+            room.use_up(chunk.data.len() as u64);
             if chunks.send(chunk).await.is_err() {
                 // The disk side ended; it says why.
                 break;

@@ -300,3 +300,36 @@ fn a_log_that_gets_no_file_waits_for_one_and_can_be_stopped() {
     node.restart();
     assert_found(&node.address(), &[tally]);
 }
+
+/// Two shards on three nodes, whose logs are soon gone.
+fn with_shards() -> Option<Machines> {
+    let more = [
+        "--set=storage.disk_reserve_bytes=0",
+        "--set=storage.disk_free_min=1mb",
+        "--set=shards.move_bytes_per_s=10mb",
+    ];
+    let machines = Machines::with(3, MEGABYTES, &[crate::SETTINGS, &more].concat())?;
+    machines.cluster.nodes[0].expect(&["split", "--shards", "2"], 0, &[]);
+    Some(machines)
+}
+
+#[test]
+fn a_node_with_room_for_one_of_two_snapshots_gets_that_and_follows_its_shard() {
+    let Some(mut machines) = with_shards() else { return };
+    let (cluster, disk, tags) = (&mut machines.cluster, &machines.disks[2], ["{a}", "{b}"]);
+    cluster.nodes[2].kill();
+    tags.into_iter().for_each(|tag| _ = write(&cluster.nodes[0], tag, 600));
+    cluster.nodes[..2].iter().for_each(|node| assert_eq!(node.say("SAVE"), "OK"));
+    let filler = disk.path().join("lost+found/filler");
+    let file = std::fs::File::create(&filler).unwrap();
+    fallocate(file, FallocateFlags::empty(), 0, disk.free_bytes() - (58 << 20)).unwrap();
+    cluster.nodes[2].restart();
+    let follows = |tag| {
+        let count = cluster.nodes[0].say(&format!("INCR {tag}"));
+        cluster.nodes[2].say(&format!("GET {tag}")) == count
+    };
+    cluster.wait_for("one shard", |_| tags.into_iter().any(follows));
+    assert_eq!(tags.into_iter().filter(|tag| follows(tag)).count(), 1);
+    std::fs::remove_file(filler).unwrap();
+    cluster.wait_for("both", |_| tags.into_iter().all(follows));
+}

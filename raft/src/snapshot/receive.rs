@@ -39,6 +39,7 @@ struct Offered {
     transfer: u64,
     vote: Vote,
     manifest: Manifest,
+    missing_bytes: u64,
 }
 
 /// Held while chunks of a transfer arrive; no other transfer starts meanwhile.
@@ -69,7 +70,9 @@ impl Receiver {
         let _turn = self.looking.lock();
         drop(self.state_for(transfer)?);
         let wants = self.missing(&manifest)?;
-        self.state_for(transfer)?.offered = Some(Offered { transfer, vote, manifest });
+        let missing_bytes = manifest.bytes_of(&wants);
+        self.state_for(transfer)?.offered =
+            Some(Offered { transfer, vote, manifest, missing_bytes });
         Ok((transfer, wants))
     }
 
@@ -136,6 +139,10 @@ impl Receiver {
 impl Transfer {
     pub fn vote(&self) -> Vote {
         self.offered.vote
+    }
+
+    pub fn missing_bytes(&self) -> u64 {
+        self.offered.missing_bytes
     }
 
     /// Writes chunks until the stream ends, which must be all that was missing. Blocks in between. What
