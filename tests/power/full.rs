@@ -333,3 +333,23 @@ fn a_node_with_room_for_one_of_two_snapshots_gets_that_and_follows_its_shard() {
     std::fs::remove_file(filler).unwrap();
     cluster.wait_for("both", |_| tags.into_iter().all(follows));
 }
+
+#[test]
+fn a_node_without_a_free_byte_hears_that_its_replica_has_moved_and_goes_on() {
+    let Some(mut machines) = with_shards() else { return };
+    machines.cluster.join(&[]);
+    let (cluster, disk) = (&machines.cluster, &machines.disks[0]);
+    let (full, files) = (&cluster.nodes[0], cluster.nodes[0].dir().join("life-1/shard-1.0"));
+    write(full, "{b}", 20);
+    cluster.await_health();
+    assert!(files.exists());
+    let args = ["move", "0", "--from", "1", "--to", &cluster.id(3).to_string()];
+    while_all_is_taken(disk, u64::MAX, || {
+        cluster.wait_for("the move", |c| c.nodes[1].cli(&args).0 == 0);
+        cluster.wait_for("it to hear of that", |_| full.log().contains("has left this node"));
+        cluster.wait_for("it to ask others", |_| full.say("STRLEN {b}:0") == "60000");
+        std::thread::sleep(Duration::from_secs(1));
+    });
+    cluster.wait_for("the deletion", |_| !files.exists());
+    await_room(&machines);
+}

@@ -6,14 +6,15 @@
 //!   empty in a shard before a quorum has its data.
 //! * Which one begins empty, and which one ends, the [`rules`] say.
 
+use std::io::ErrorKind;
 use std::path::PathBuf;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
 use parking_lot::Mutex;
 use raft::{ConsensusService, DataSetup, ShardId, Status};
-use storage::{SLOTS, Shared, Store};
+use storage::{SLOTS, Shared};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, spawn_blocking};
 
@@ -23,7 +24,7 @@ use crate::clock::now;
 use crate::config::Live;
 use crate::fault::fatal;
 use crate::identity::{Listed, Roster};
-use crate::keyspace::{Home, Keyspace};
+use crate::keyspace::{Current, Home, Keyspace};
 use crate::node::parts::{Packers, store_options};
 use crate::server::shards::map::Row;
 use crate::server::shards::{Jobs, Route};
@@ -106,6 +107,8 @@ impl Host {
         let replicas =
             Vec::from_iter(self.shards.routes().iter().filter_map(|route| route.replica()));
         join_all(replicas.iter().map(|replica| self.close(replica))).await;
+        // The stores of replicas that have left must not outlast the process.
+        let _ = tokio::time::timeout(CLOSE_MAX, self.is_stopping.closed()).await;
     }
 
     async fn run(self: Arc<Self>) {
@@ -125,7 +128,8 @@ impl Host {
             }
         }
         jobs.finish().await;
-        if !*is_stopping.borrow() {
+        drop(is_stopping);
+        if !*self.is_stopping.borrow() {
             // A leader that hears of the map no more would hold its shard up.
             self.task.lock().take();
             self.stop().await;
@@ -248,26 +252,47 @@ impl Host {
         self.shards.set_serving(&route, false);
         route.set_replica(None);
         self.close(&replica).await;
-        let store = Arc::downgrade(&replica.current.load());
-        let dir = self.roster.dir_of(shard, listed.member);
-        let removed = spawn_blocking(move || {
-            let _ = replica.current.load().close();
-            self.roster.remove(shard, listed).unwrap_or_else(|fault| fatal(&fault));
+        if self.unlist(shard, listed).await {
+            let (current, dir) =
+                (Arc::clone(&replica.current), self.roster.dir_of(shard, listed.member));
+            tokio::spawn(remove_when_unused(current, dir, self.is_stopping.subscribe()));
             // A log that is closed forgets it at the next start.
-            let _ = replica.wal.forget(Roster::log_of(shard, listed.member));
-        });
-        if removed.await.is_ok() {
-            tokio::spawn(remove_when_unread(store, dir));
+            let _ =
+                spawn_blocking(move || replica.wal.forget(Roster::log_of(shard, listed.member)))
+                    .await;
+        } else {
+            let _ = spawn_blocking(move || replica.current.load().close()).await;
         }
+    }
+
+    /// Takes a replica off the roster, once the disk has the room for that. False if the node stops before.
+    async fn unlist(&self, shard: ShardId, listed: Listed) -> bool {
+        while !*self.is_stopping.borrow() {
+            let roster = Arc::clone(&self.roster);
+            match spawn_blocking(move || roster.remove(shard, listed)).await {
+                Ok(Err(error)) if error.kind() == ErrorKind::StorageFull => {
+                    tokio::time::sleep(PERIOD).await
+                }
+                Ok(Err(fault)) => fatal(&fault),
+                done => return done.is_ok(),
+            }
+        }
+        false
     }
 }
 
-/// Readers may hold a store longer than its replica lives, and need its files. What stays goes at the next start.
-async fn remove_when_unread(store: Weak<Store>, dir: PathBuf) {
-    while store.strong_count() > 0 {
+/// Readers and the last apply may hold a store longer than its replica lives. They need its files, and if they wait for room
+/// they take its closing for a fault. What stays goes at the next start.
+async fn remove_when_unused(current: Current, dir: PathBuf, is_stopping: watch::Receiver<bool>) {
+    let is_used = || Arc::strong_count(&current) > 1 || Arc::strong_count(&current.load_full()) > 2;
+    while is_used() && !*is_stopping.borrow() {
         tokio::time::sleep(PERIOD).await;
     }
-    raft::remove_soon(dir);
+    let is_used = is_used();
+    let _ = spawn_blocking(move || current.load().close()).await;
+    if !is_used {
+        raft::remove_soon(dir);
+    }
 }
 
 /// Whether a replica has the data, and is not on its way in or out.
