@@ -77,6 +77,7 @@ pub(crate) fn start<S: StateMachine>(inner: &Arc<Inner<S>>, on_fault: OnFault) {
         crate::greeting::start(inner);
     }
     tokio::spawn(renew(Arc::downgrade(inner), Arc::clone(&inner.snapshots)));
+    tokio::spawn(discard_transfers(Arc::downgrade(inner)));
     tokio::spawn(local_reads(Arc::downgrade(inner), on_fault));
 }
 
@@ -179,6 +180,22 @@ async fn renew<S: StateMachine>(inner: Weak<Inner<S>>, snapshots: Arc<Snapshots>
         // What cannot be told now is asked again.
         if blocking(is_due).await.unwrap_or(false) {
             let _ = inner.raft().trigger().snapshot().await;
+        }
+    }
+}
+
+/// A transfer that broke off may never go on: the next leader has a longer log. What is found at a start is kept until more
+/// is applied than the log had then.
+async fn discard_transfers<S: StateMachine>(inner: Weak<Inner<S>>) {
+    // The first metrics are empty.
+    sleep(PERIOD).await;
+    let mut had = inner.upgrade().and_then(|it| it.metrics().last_log_index).unwrap_or(0);
+    loop {
+        sleep(RENEWAL).await;
+        let Some(consensus) = inner.upgrade().map(Consensus) else { return };
+        let (receiver, applied) = (consensus.receiver(), consensus.applied());
+        if applied > had && blocking(move || receiver.discard_up_to(applied)).await.is_ok() {
+            had = applied;
         }
     }
 }

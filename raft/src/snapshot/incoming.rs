@@ -44,8 +44,8 @@ impl Incoming {
     }
 
     /// Removes the files that a snapshot does not consist of.
-    pub fn keep_for(&self, manifest: &Manifest) -> io::Result<()> {
-        let names = manifest.files.iter().flat_map(|file| [name(file), part_name(file)]);
+    pub fn keep_for(&self, files: &[SnapshotFile]) -> io::Result<()> {
+        let names = files.iter().flat_map(|file| [name(file), part_name(file)]);
         let wanted: BTreeSet<OsString> = names.map(OsString::from).collect();
         for entry in fs::read_dir(&self.0)? {
             let entry = entry?;

@@ -32,6 +32,8 @@ struct State {
     last: u64,
     offered: Option<Offered>,
     streaming: bool,
+    /// The index of the last snapshot that was offered.
+    index: Option<u64>,
 }
 
 #[derive(Clone)]
@@ -68,7 +70,7 @@ impl Receiver {
     pub fn offer(&self, vote: Vote, manifest: Manifest) -> io::Result<(u64, Vec<SnapshotWant>)> {
         let transfer = self.announce()?;
         let _turn = self.looking.lock();
-        drop(self.state_for(transfer)?);
+        self.state_for(transfer)?.index = manifest.meta.last_log_id.map(|id| id.index);
         let wants = self.missing(&manifest)?;
         let missing_bytes = manifest.bytes_of(&wants);
         self.state_for(transfer)?.offered =
@@ -85,6 +87,17 @@ impl Receiver {
             return Err(busy());
         }
         Ok(Transfer { receiver: Arc::clone(self), offered })
+    }
+
+    /// Removes what has arrived of snapshots, unless the last one has more than is `applied`.
+    pub fn discard_up_to(&self, applied: u64) -> io::Result<()> {
+        let (_turn, mut state) = (self.looking.lock(), self.state.lock());
+        if state.streaming || state.index > Some(applied) {
+            return Ok(());
+        }
+        state.offered = None;
+        drop(state);
+        self.incoming().keep_for(&[])
     }
 
     /// The number of a new transfer, which takes the place of what was offered before.
@@ -106,7 +119,7 @@ impl Receiver {
 
     fn missing(&self, manifest: &Manifest) -> io::Result<Vec<SnapshotWant>> {
         let incoming = self.incoming();
-        incoming.keep_for(manifest)?;
+        incoming.keep_for(&manifest.files)?;
         let mut wants = Vec::new();
         for file in &manifest.files {
             if !incoming.has(file) && !self.link_own(file)? {

@@ -176,6 +176,21 @@ fn a_broken_transfer_goes_on_where_it_ended() {
 }
 
 #[test]
+fn what_has_arrived_goes_once_the_log_has_brought_as_much() {
+    let (_from_dir, sender) = open();
+    let from = sender.build(checkpointer(30), applied_in).expect("builds");
+    let (_dir, snapshots) = open();
+    let receiver = Arc::new(Receiver::new(Arc::new(snapshots)));
+    let (transfer, all) = offer(&receiver, &from);
+    assert!(ship(&receiver, transfer, chunks(&from, transfer, &all[..1], 1000)).is_err());
+    let wants_at = |applied| {
+        receiver.discard_up_to(applied).expect("removes");
+        offer(&receiver, &from).1
+    };
+    assert_eq!([wants_at(29), wants_at(30)], [&all[1..], &all]);
+}
+
+#[test]
 fn files_of_an_older_snapshot_are_not_sent_again() {
     let (_from_dir, sender) = open();
     let from = sender.build(checkpointer(30), applied_in).expect("builds");
