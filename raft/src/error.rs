@@ -31,6 +31,15 @@ pub enum OpenError {
     Timeout(Duration),
 }
 
+impl From<OpenError> for io::Error {
+    fn from(error: OpenError) -> Self {
+        match &error {
+            OpenError::Io { source, .. } => Self::new(source.kind(), error),
+            _ => Self::other(error),
+        }
+    }
+}
+
 /// Why a write was not answered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum WriteError {

@@ -6,7 +6,7 @@
 //!   empty in a shard before a quorum has its data.
 //! * Which one begins empty, and which one ends, the [`rules`] say.
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,7 +58,7 @@ impl Host {
         self.shards.refresh();
         // Children first: else their parents, while they apply their splits again, would seem to have their slots.
         for (shard, listed) in self.roster.running().into_iter().rev() {
-            self.open(shard, listed).await?;
+            self.open(shard, listed).await.map_err(|why| why.to_string())?;
         }
         tokio::spawn(Arc::clone(self).catch_up());
         *self.task.lock() = Some(tokio::spawn(Arc::clone(self).run()));
@@ -147,9 +147,7 @@ impl Host {
             }
             let host = Arc::clone(self);
             match self.shards.replica(shard) {
-                None => jobs.start(shard, async move {
-                    host.open(shard, listed).await.unwrap_or_else(|why| fatal(&why))
-                }),
+                None => jobs.start(shard, host.open_unless_full(shard, listed)),
                 Some(it) if rules::is_removed(&map, shard, listed) => {
                     jobs.start(shard, host.delete(it, listed))
                 }
@@ -193,7 +191,16 @@ impl Host {
         }
     }
 
-    async fn open(&self, shard: ShardId, Listed { member, .. }: Listed) -> Result<(), String> {
+    async fn open_unless_full(self: Arc<Self>, shard: ShardId, listed: Listed) {
+        match self.open(shard, listed).await {
+            Err(error) if error.kind() == ErrorKind::StorageFull => {
+                tracing::warn!(first = shard.first_slot(), %error, "a new replica waits for room")
+            }
+            opened => opened.unwrap_or_else(|fault| fatal(&fault)),
+        }
+    }
+
+    async fn open(&self, shard: ShardId, Listed { member, .. }: Listed) -> io::Result<()> {
         let (system, dir) = (&self.shards.system, self.roster.dir_of(shard, member));
         let (first, home) = (shard.first_slot().unwrap_or(0), self.home(dir.clone()));
         // The store, and then consensus, reserve much that they hardly use. On fresh pages that takes no memory.
@@ -201,8 +208,9 @@ impl Host {
             let _ = Allocator::purge();
             Keyspace::open(home).inspect(|_| _ = Allocator::purge())
         };
-        let opened = spawn_blocking(open).await.map_err(|it| it.to_string())?;
-        let keyspace = opened.map_err(|error| format!("the data in {}: {error}", dir.display()))?;
+        let keyspace = spawn_blocking(open).await?.map_err(|error| {
+            io::Error::new(error.kind(), format!("the data in {}: {error}", dir.display()))
+        })?;
         let (parent, route) =
             (self.shards.route_of(first.saturating_sub(1)), self.shards.learn(first));
         let current = keyspace.current();
@@ -211,8 +219,7 @@ impl Host {
             .observed_by(self.shards.observer_of(&route));
         let log = system.wal.shard(Roster::log_of(shard, member), None);
         let consensus =
-            system.consensus.open_beside(DataSetup { shard, member, dir, machine, log }).await;
-        let consensus = consensus.map_err(|error| error.to_string())?;
+            system.consensus.open_beside(DataSetup { shard, member, dir, machine, log }).await?;
         consensus.keep_log_bytes(self.live.now().raft.log_keep_bytes.0);
         self.service.register(consensus.clone());
         let packer = self.packers.of(&consensus, &current);
