@@ -34,8 +34,10 @@ pub struct Listed {
 #[derive(Debug)]
 pub struct Roster {
     dir: PathBuf,
-    /// Held while files are made or removed.
-    turn: Mutex<()>,
+    /// Held while a replica is made, which may wait for the room that a removal frees.
+    bearing: Mutex<()>,
+    /// Held while the file is written.
+    saving: Mutex<()>,
     rows: Mutex<BTreeMap<u32, Listed>>,
     /// Children whose parents have yet to apply their splits.
     unborn: Mutex<Vec<ShardId>>,
@@ -64,10 +66,11 @@ impl Roster {
             text => Some(serde_json::from_slice(&text?)?),
         };
         let is_new = rows.is_none();
-        let (turn, unborn, born) = Default::default();
+        let (bearing, saving, unborn, born) = Default::default();
         let roster = Self {
             dir: dir.into(),
-            turn,
+            bearing,
+            saving,
             rows: Mutex::new(rows.unwrap_or_default()),
             unborn,
             born,
@@ -139,7 +142,7 @@ impl Roster {
         since: u64,
         fill: impl FnOnce(&Path) -> io::Result<()>,
     ) -> io::Result<Option<Birth>> {
-        let _turn = self.turn.lock();
+        let _turn = self.bearing.lock();
         if !self.admits(shard, member) && !Mutant::SplitOverLivingChild.is_on() {
             return Ok(None);
         }
@@ -161,11 +164,11 @@ impl Roster {
     /// # Errors
     /// Those of the file system.
     pub fn remove(&self, shard: ShardId, listed: Listed) -> io::Result<()> {
-        let _turn = self.turn.lock();
         self.save(Some((shard, Listed { is_removed: true, ..listed })))
     }
 
     fn save(&self, change: Option<(ShardId, Listed)>) -> io::Result<()> {
+        let _turn = self.saving.lock();
         let (mut rows, path) = (self.rows.lock().clone(), self.dir.join(FILE));
         if change.is_some() || !path.exists() {
             rows.extend(change.map(|(shard, listed)| (shard.0, listed)));
@@ -217,6 +220,16 @@ mod tests {
         assert!(roster.running().is_empty());
         drop(birth);
         assert_eq!(roster.running().len(), 1);
+    }
+
+    #[test]
+    fn a_replica_is_removed_while_another_is_made() {
+        let dir = tempfile::tempdir().unwrap();
+        let roster = Roster::open(dir.path()).unwrap();
+        assert!(bear(&roster, 0));
+        roster.bear(ShardId(9), 2, 7, |_| roster.remove(SHARD, roster.running()[0].1)).unwrap();
+        let running = Roster::open(dir.path()).unwrap().running();
+        assert!(matches!(running[..], [(ShardId(9), _)]));
     }
 
     #[test]
