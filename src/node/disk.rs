@@ -19,6 +19,7 @@ use crate::clock::now;
 use crate::config::value::Bytes;
 use crate::config::{Config, Disk};
 use crate::identity::RESERVE;
+use crate::server::shards::Jobs;
 use crate::server::{Replica, Server};
 
 /// Between two looks at the disk.
@@ -160,13 +161,17 @@ async fn hand_over(server: Arc<Server>) {
 
 /// A leader whose log waits applies nothing, not even what deletes, and so cannot hand over either.
 async fn resign(server: Arc<Server>) {
+    let mut jobs = Jobs::default();
     loop {
         sleep(PAUSE).await;
         let shards = server.shards.load_full();
         if shards.system.wal.awaits_room() {
-            let replicas = shards.replicas();
-            futures::future::join_all(replicas.iter().map(|it| it.consensus.resign_for_room()))
-                .await;
+            for it in shards.replicas() {
+                jobs.start(
+                    it.consensus.shard(),
+                    async move { it.consensus.resign_for_room().await },
+                );
+            }
         }
     }
 }
