@@ -19,8 +19,8 @@ use crate::clock::now;
 use crate::config::value::Bytes;
 use crate::config::{Config, Disk};
 use crate::identity::RESERVE;
+use crate::server::Server;
 use crate::server::shards::Jobs;
-use crate::server::{Replica, Server};
 
 /// Between two looks at the disk.
 const PERIOD: Duration = Duration::from_millis(50);
@@ -76,9 +76,7 @@ fn measure(server: &Server) {
         if is_stuck { (Room::Exhausted, 0) } else { room(disk.free_bytes, &stats, wanted, needed) };
     replica.consensus.set_room(room, disk.free_bytes, spare);
     if room != Room::Enough || before != Room::Enough {
-        let limit =
-            |it: &Arc<Replica>| it.current.load().limit_compactions(disk.free_bytes, &stats);
-        shards.replicas().iter().for_each(limit);
+        shards.limit_compactions(disk.free_bytes, &stats);
     }
     if room != before {
         crate::server::update_restrictions(server);

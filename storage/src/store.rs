@@ -156,14 +156,18 @@ impl Store {
         collect::collect_all(&self.core, || false)
     }
 
-    /// Has no compaction begin that might not fit into so many bytes, by the [figures](Self::stats) of this store: while
-    /// one fills the disk, all else fails. To be called while room is short: those that do run hurry for a while.
-    pub fn limit_compactions(&self, free_bytes: u64, stats: &Stats) {
+    /// Has no compaction begin that might not fit into so many bytes, by the [figures](Self::stats) of this store and
+    /// of `all` on its disk: while one fills the disk, all else fails. To be called while room is short: those that do run
+    /// hurry for a while.
+    pub fn limit_compactions(&self, free_bytes: u64, own: &Stats, all: &Stats) {
         let core = &self.core;
         drop(core.pace.hurry());
-        let writes_nothing = stats.dbs.is_empty() && !core.are_dead_spaces_held();
-        let must_wait = free_bytes < stats.compaction_bytes() / 4 * 3;
-        core.collections_wait.store(must_wait && !writes_nothing, Ordering::Relaxed);
+        let is_too_much = |stats: &Stats| free_bytes < stats.compaction_bytes() / 4 * 3;
+        // Collections take turns. But one of foreign rows frees nothing before the other side has had its own.
+        let collected = if core.has_foreign_rows() { all } else { own };
+        let writes_nothing = collected.dbs.is_empty() && !core.are_dead_spaces_held();
+        core.collections_wait.store(is_too_much(collected) && !writes_nothing, Ordering::Relaxed);
+        let must_wait = is_too_much(all);
         if core.compactions_wait.swap(must_wait, Ordering::Relaxed) != must_wait {
             core.rocks.pause_compactions(must_wait);
         }

@@ -45,6 +45,13 @@ fn take_the_rest(disk: &Store) -> PathBuf {
     path
 }
 
+fn take_all_but(disk: &Store, bytes: u64) -> PathBuf {
+    let path = disk.path().join("lost+found/filler");
+    let file = std::fs::File::create(&path).unwrap();
+    fallocate(file, FallocateFlags::empty(), 0, disk.free_bytes() - bytes).unwrap();
+    path
+}
+
 /// Takes the rest once there is `less_than` so much, or soon anyway, and whatever becomes free, until `work` is done.
 fn while_all_is_taken(disk: &Store, less_than: u64, work: impl FnOnce() + Send) {
     let (path, begun) = (disk.path().join("lost+found/filler"), Instant::now());
@@ -301,28 +308,26 @@ fn a_log_that_gets_no_file_waits_for_one_and_can_be_stopped() {
     assert_found(&node.address(), &[tally]);
 }
 
-/// Two shards on three nodes, whose logs are soon gone.
-fn with_shards() -> Option<Machines> {
+/// Two shards, whose logs are soon gone.
+fn with_shards(nodes: usize) -> Option<Machines> {
     let more = [
         "--set=storage.disk_reserve_bytes=0",
         "--set=storage.disk_free_min=1mb",
         "--set=shards.move_bytes_per_s=10mb",
     ];
-    let machines = Machines::with(3, MEGABYTES, &[crate::SETTINGS, &more].concat())?;
+    let machines = Machines::with(nodes, MEGABYTES, &[crate::SETTINGS, &more].concat())?;
     machines.cluster.nodes[0].expect(&["split", "--shards", "2"], 0, &[]);
     Some(machines)
 }
 
 #[test]
 fn a_node_with_room_for_one_of_two_snapshots_gets_that_and_follows_its_shard() {
-    let Some(mut machines) = with_shards() else { return };
+    let Some(mut machines) = with_shards(3) else { return };
     let (cluster, disk, tags) = (&mut machines.cluster, &machines.disks[2], ["{a}", "{b}"]);
     cluster.nodes[2].kill();
     tags.into_iter().for_each(|tag| _ = write(&cluster.nodes[0], tag, 600));
     cluster.nodes[..2].iter().for_each(|node| assert_eq!(node.say("SAVE"), "OK"));
-    let filler = disk.path().join("lost+found/filler");
-    let file = std::fs::File::create(&filler).unwrap();
-    fallocate(file, FallocateFlags::empty(), 0, disk.free_bytes() - (58 << 20)).unwrap();
+    let filler = take_all_but(disk, 58 << 20);
     cluster.nodes[2].restart();
     let follows = |tag| {
         let count = cluster.nodes[0].say(&format!("INCR {tag}"));
@@ -336,7 +341,7 @@ fn a_node_with_room_for_one_of_two_snapshots_gets_that_and_follows_its_shard() {
 
 #[test]
 fn a_node_without_a_free_byte_hears_that_its_replica_has_moved_and_goes_on() {
-    let Some(mut machines) = with_shards() else { return };
+    let Some(mut machines) = with_shards(3) else { return };
     machines.cluster.join(&[]);
     let (cluster, disk) = (&machines.cluster, &machines.disks[0]);
     let (full, files) = (&cluster.nodes[0], cluster.nodes[0].dir().join("life-1/shard-1.0"));
@@ -352,4 +357,17 @@ fn a_node_without_a_free_byte_hears_that_its_replica_has_moved_and_goes_on() {
     });
     cluster.wait_for("the deletion", |_| !files.exists());
     await_room(&machines);
+}
+
+#[test]
+fn what_is_deleted_in_one_shard_is_freed_although_another_has_no_room_to_compact() {
+    let Some(machines) = with_shards(1) else { return };
+    let (node, disk) = (&machines.cluster.nodes[0], &machines.disks[0]);
+    let tallies = [("{a}", 900), ("{b}", 300)].map(|(tag, count)| write(node, tag, count));
+    assert_eq!(node.say("SAVE"), "OK");
+    take_all_but(disk, 50 << 20);
+    machines.cluster.wait_for("refusals", |_| is_refusal(&node.ask(&["SET", "k", "v"])));
+    assert_eq!(node.say(&format!("DEL {}", tallies[1].acknowledged.join(" "))), "300");
+    let bytes = || node.get("/v1/shards")["shards"][0]["bytes"].as_u64().unwrap();
+    machines.cluster.wait_for("a compaction", |_| bytes() < 5 << 20);
 }

@@ -302,6 +302,17 @@ impl Shards {
         stats
     }
 
+    /// [`Store::limit_compactions`] for each store here.
+    pub fn limit_compactions(&self, free_bytes: u64, all: &Stats) {
+        self.system.current.load().limit_compactions(free_bytes, all, all);
+        for route in self.routes().iter() {
+            let own = route.stats.lock().clone();
+            route
+                .replica()
+                .inspect(|it| it.current.load().limit_compactions(free_bytes, &own, all));
+        }
+    }
+
     /// Bytes of writes of this node's clients that wait or are unanswered.
     pub fn waiting_bytes(&self) -> usize {
         self.routes().iter().chain([&self.system_route]).map(|it| it.router.waiting_bytes()).sum()
