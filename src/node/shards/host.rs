@@ -12,8 +12,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use futures::{FutureExt, StreamExt, TryFutureExt, stream};
 use parking_lot::Mutex;
-use raft::{ConsensusService, DataSetup, ShardId, Status};
+use raft::{ConsensusService, DataSetup, NodeId, ShardId, Status};
 use storage::{SLOTS, Shared};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, spawn_blocking};
@@ -34,6 +35,8 @@ use crate::server::{Allocator, Replica, Shards};
 const CLOSE_MAX: Duration = Duration::from_secs(10);
 /// Between two looks at the replicas while nothing changes.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// So many stores are opened at a time when the node starts: each mostly waits for syncs.
+const OPENING_MAX: usize = 8;
 /// Once it has no keys, the system shard keeps one part in so many of the log that it did.
 const SYSTEM_LOG_PART: usize = 64;
 
@@ -56,12 +59,27 @@ impl Host {
     /// Why one cannot be opened.
     pub async fn start(self: &Arc<Self>) -> Result<(), String> {
         self.shards.refresh();
-        // Children first: else their parents, while they apply their splits again, would seem to have their slots.
-        for (shard, listed) in self.roster.running().into_iter().rev() {
-            self.open(shard, listed).await.map_err(|why| why.to_string())?;
-        }
+        self.open_all().await.map_err(|why| why.to_string())?;
         tokio::spawn(Arc::clone(self).catch_up());
         *self.task.lock() = Some(tokio::spawn(Arc::clone(self).run()));
+        Ok(())
+    }
+
+    async fn open_all(&self) -> io::Result<()> {
+        // Children first: else their parents, while they apply their splits again, would seem to have their slots.
+        let all = stream::iter(self.roster.running().into_iter().rev());
+        let open = |(shard, it): (ShardId, Listed)| {
+            self.open_store(shard, it.member).map(move |opened| (shard, it.member, opened))
+        };
+        let mut stores = all.map(open).buffered(OPENING_MAX);
+        while let Some((shard, member, keyspace)) = stores.next().await {
+            let started = async { self.start_replica(shard, member, keyspace?).await }.await;
+            if started.is_err() {
+                // The process must not end amid RocksDB's work.
+                stores.count().await;
+                return started;
+            }
+        }
         Ok(())
     }
 
@@ -147,7 +165,7 @@ impl Host {
             }
             let host = Arc::clone(self);
             match self.shards.replica(shard) {
-                None => jobs.start(shard, host.open_unless_full(shard, listed)),
+                None => jobs.start(shard, host.open_unless_full(shard, listed.member)),
                 Some(it) if rules::is_removed(&map, shard, listed) => {
                     jobs.start(shard, host.delete(it, listed))
                 }
@@ -191,8 +209,9 @@ impl Host {
         }
     }
 
-    async fn open_unless_full(self: Arc<Self>, shard: ShardId, listed: Listed) {
-        match self.open(shard, listed).await {
+    async fn open_unless_full(self: Arc<Self>, shard: ShardId, member: NodeId) {
+        let opened = self.open_store(shard, member);
+        match opened.and_then(|keyspace| self.start_replica(shard, member, keyspace)).await {
             Err(error) if error.kind() == ErrorKind::StorageFull => {
                 tracing::warn!(first = shard.first_slot(), %error, "a new replica waits for room")
             }
@@ -200,17 +219,27 @@ impl Host {
         }
     }
 
-    async fn open(&self, shard: ShardId, Listed { member, .. }: Listed) -> io::Result<()> {
-        let (system, dir) = (&self.shards.system, self.roster.dir_of(shard, member));
-        let (first, home) = (shard.first_slot().unwrap_or(0), self.home(dir.clone()));
+    async fn open_store(&self, shard: ShardId, member: NodeId) -> io::Result<Keyspace> {
+        let dir = self.roster.dir_of(shard, member);
+        let home = self.home(dir.clone());
         // The store, and then consensus, reserve much that they hardly use. On fresh pages that takes no memory.
         let open = move || {
             let _ = Allocator::purge();
             Keyspace::open(home).inspect(|_| _ = Allocator::purge())
         };
-        let keyspace = spawn_blocking(open).await?.map_err(|error| {
+        spawn_blocking(open).await?.map_err(|error| {
             io::Error::new(error.kind(), format!("the data in {}: {error}", dir.display()))
-        })?;
+        })
+    }
+
+    async fn start_replica(
+        &self,
+        shard: ShardId,
+        member: NodeId,
+        keyspace: Keyspace,
+    ) -> io::Result<()> {
+        let (system, dir) = (&self.shards.system, self.roster.dir_of(shard, member));
+        let first = shard.first_slot().unwrap_or(0);
         let (parent, route) =
             (self.shards.route_of(first.saturating_sub(1)), self.shards.learn(first));
         let current = keyspace.current();
