@@ -202,6 +202,7 @@ pub async fn listen_regularly(server: Arc<Server>) {
             continue;
         }
         let before = std::mem::replace(&mut cut_off, shards.cut_off());
+        // Each is asked, for that clears its mark.
         let answered = cut_off.iter().filter(|shard| shards.may_have_answered(**shard)).count();
         if answered > 0 || !cut_off.is_subset(&before) {
             observers.tracking.invalidate_all();
