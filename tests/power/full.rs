@@ -327,6 +327,12 @@ fn a_node_with_room_for_one_of_two_snapshots_gets_that_and_follows_its_shard() {
     cluster.nodes[2].kill();
     tags.into_iter().for_each(|tag| _ = write(&cluster.nodes[0], tag, 600));
     cluster.nodes[..2].iter().for_each(|node| assert_eq!(node.say("SAVE"), "OK"));
+    // Else it is sent entries, which take room twice and reserve none.
+    for first in [0, 8192] {
+        let purged = format!("talus_shard_purged_index{{shard=\"{first}\"}}");
+        let is_purged = |node: &Node| node.metric(&purged).unwrap() > 300.0;
+        cluster.wait_for("the logs to be purged", |c| c.nodes[..2].iter().all(is_purged));
+    }
     let filler = take_all_but(disk, 58 << 20);
     cluster.nodes[2].restart();
     let follows = |tag| {
