@@ -153,10 +153,12 @@ async fn watch_cluster(server: &Server) {
     loop {
         tokio::time::sleep(Duration::from_secs(1)).await;
         let replica = server.replica.load_full();
-        if waiters.has_any() && barrier(&replica).await.is_err() {
-            waiters.wake_all();
+        if waiters.has_any() {
+            match barrier(&replica).await {
+                Ok(()) => wake_cut_off(waiters, &server.shards.load()),
+                Err(_) => waiters.wake_all(),
+            }
         }
-        wake_cut_off(waiters, &server.shards.load());
         let members = replica.consensus.status().members;
         waiters.change(|queues| queues.pass_over(|node| !members.contains_key(&node)));
     }
