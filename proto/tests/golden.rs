@@ -170,6 +170,7 @@ fn consensus() {
         last_log_id,
         pre_vote: true,
         transfer: true,
+        transfer_from: None,
     };
     check("node.VoteRequest", request);
     check("node.VoteReply", node::VoteReply { vote, granted: true, last_log_id });

@@ -17,18 +17,17 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use crate::beside::blocking;
+use crate::log::ShardLogReader;
 use crate::machine::{Checkpointer, Committed, StateMachine};
 use crate::mutant::Mutant;
 use crate::observe::LocalReads;
 use crate::record::Applied;
-use crate::snapshot::{SnapshotDir, Snapshots};
+use crate::snapshot::{Snapshot, SnapshotDir, Snapshots};
 use crate::stage::{OnStage, Stage};
 use crate::tasks::Tasks;
 use crate::types::{Entry, LogId, Payload, SnapshotMeta, StoredMembership, Types};
 use crate::worker::{Chunk, Job, Worker, stopped};
 use crate::{Options, convert};
-
-type Snapshot = openraft::Snapshot<crate::types::LeaderId, u64, crate::Node, SnapshotDir>;
 
 /// Entries that [`Mutant::ApplyTwiceAfterRestart`] applies twice.
 const APPLIED_TWICE: u64 = 5;
@@ -36,6 +35,8 @@ const APPLIED_TWICE: u64 = 5;
 /// openraft's side of the queue.
 pub struct Adapter<S: StateMachine> {
     worker: Worker<S>,
+    /// Has the entries of which openraft hands over [outlines](crate::log::Outlines).
+    log: ShardLogReader,
     /// Whether this node votes alone: then nobody waits for its consensus.
     alone: Arc<LocalReads>,
     membership: StoredMembership,
@@ -52,6 +53,7 @@ pub struct Adapter<S: StateMachine> {
 impl<S: StateMachine> Adapter<S> {
     pub(crate) fn new(
         worker: Worker<S>,
+        log: ShardLogReader,
         alone: Arc<LocalReads>,
         snapshots: Arc<Snapshots>,
         options: &Options,
@@ -63,6 +65,7 @@ impl<S: StateMachine> Adapter<S> {
         let promised = None;
         Self {
             worker,
+            log,
             alone,
             membership,
             snapshots,
@@ -162,13 +165,19 @@ impl<S: StateMachine> RaftStateMachine<Types<S>> for Adapter<S> {
         Ok((Some(applied.last), applied.membership))
     }
 
-    async fn apply<I>(&mut self, mut entries: I) -> io::Result<()>
+    async fn apply<I>(&mut self, mut outlines: I) -> io::Result<()>
     where
         I: Stream<Item = io::Result<EntryResponder<Types<S>>>> + Unpin + Send,
     {
-        let mut batch = Batch::default();
-        while let Some(entry) = entries.next().await {
-            let (entry, responder) = entry?;
+        let (mut batch, mut read) = (Batch::default(), Vec::new().into_iter());
+        while let Some(outline) = outlines.next().await {
+            let (Entry { log_id, .. }, responder) = outline?;
+            if read.len() == 0 {
+                let end = log_id.index + 1 + outlines.size_hint().0 as u64;
+                read = self.log.read_first(log_id.index, end).await?.into_iter();
+            }
+            let replaced = || io::Error::other(format!("the committed entry {log_id} is replaced"));
+            let entry = read.next().filter(|it| it.log_id == log_id).ok_or_else(replaced)?;
             if let Payload::Membership(membership) = &entry.payload {
                 // A chunk has one membership, so that any beginning of it has a record.
                 self.hand_over(&mut batch).await?;

@@ -26,7 +26,7 @@ use tokio::task::unconstrained;
 use crate::adapter::Adapter;
 use crate::error::{OpenError, SnapshotError, WriteError};
 use crate::keeper;
-use crate::log::ShardLog;
+use crate::log::{ShardLog, ShardLogReader};
 use crate::machine::StateMachine;
 use crate::mutant::Mutant;
 use crate::network::{Network, Sender};
@@ -49,7 +49,7 @@ use crate::types::{ClusterId, Command, Node, NodeId, Responder, ShardId, Snapsho
 use crate::worker::{Applier, Flushed, OnFault, Worker};
 
 /// A log store as consensus needs it: openraft's, and how far it is on disk.
-pub trait LogStore<S: StateMachine>: RaftLogStorage<Types<S>> {
+pub trait LogStore<S: StateMachine>: RaftLogStorage<Types<S>, LogReader = ShardLogReader> {
     /// What waits until entries of this shard are durable.
     fn flushed(&self) -> Arc<dyn Flushed>;
     /// Whether an append may hold up its caller until it is on disk; see
@@ -211,15 +211,15 @@ impl<S: StateMachine> Consensus<S> {
         let Setup { dir, mut machine, mut log, peers, options, on_fault, on_stage, .. } = setup;
         let is_system = shard == ShardId::SYSTEM;
         let recency = Arc::new(Recency::new(options.election_min_ms));
-        let sender =
-            Sender { cluster, shard, node, speakers, probes, recency, acks: Arc::default() };
+        let sender = Sender { cluster, shard, node, speakers, probes, recency };
         let io = |source| OpenError::Io { shard, source };
         let (config, options) = (Arc::new(options.config(shard)?), Arc::new(options));
         let snapshots = Arc::new(open_snapshots(dir).await.map_err(io)?);
         resume::close_gap(&mut log, &mut machine, &snapshots).await.map_err(io)?;
         let promised = if is_system { None } else { promise_snapshot(&mut machine).map_err(io)? };
         let (applied, watermark) = watch::channel(0);
-        let (tasks, flushed) = (Tasks::default(), log.flushed());
+        let (tasks, flushed, reader) =
+            (Tasks::default(), log.flushed(), log.get_log_reader().await);
         let applier = Applier {
             machine,
             log: Arc::clone(&flushed),
@@ -242,7 +242,7 @@ impl<S: StateMachine> Consensus<S> {
         };
         let network = network(&sender, &peers, &options, &growth, &on_stage);
         let (reads, kept, stage) = (Arc::clone(&local), snapshots.clone(), on_stage.clone());
-        let mut adapter = Adapter::new(worker, reads, kept, &options, stage, tasks.clone());
+        let mut adapter = Adapter::new(worker, reader, reads, kept, &options, stage, tasks.clone());
         adapter.promised = promised;
         let raft = Raft::new(node, config, network, observed, adapter).await;
         let raft = raft.map_err(|fatal| OpenError::Refused(fatal.to_string()))?;

@@ -5,8 +5,6 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use openraft::async_runtime::WatchReceiver;
-use openraft::errors::Fatal;
 use openraft::{LinearizerOption, RaftState, ServerState};
 use tokio::time::sleep;
 
@@ -16,6 +14,7 @@ use crate::machine::StateMachine;
 use crate::observe::{Growth, LocalReads, sole_voter};
 use crate::probe::Room;
 use crate::snapshot::Snapshots;
+use crate::status::Roles;
 use crate::types::{LogId, NodeId, ShardId, Types};
 use crate::worker::OnFault;
 
@@ -203,21 +202,17 @@ async fn discard_transfers<S: StateMachine>(inner: Weak<Inner<S>>) {
 /// Allows local reads when this node leads alone and has applied what came before.
 async fn local_reads<S: StateMachine>(inner: Weak<Inner<S>>, on_fault: OnFault) {
     let Some(strong) = inner.upgrade() else { return };
-    let mut server = strong.raft().server_metrics();
+    let mut roles = Roles::of(strong.raft());
     drop(strong);
     loop {
-        let alone = {
-            let now = server.borrow_and_update();
-            now.state == ServerState::Leader
-        };
         let Some(strong) = inner.upgrade() else { return };
         // Whether it may rest under another leader, or as one, is yet to be seen.
         strong.set_resting(false);
-        if alone {
+        if roles.leads() {
             allow_if_alone(&strong).await;
         }
         drop(strong);
-        if server.changed().await.is_err() {
+        if !roles.changed().await {
             break;
         }
     }
@@ -227,7 +222,7 @@ async fn local_reads<S: StateMachine>(inner: Weak<Inner<S>>, on_fault: OnFault) 
     match inner.metrics().running_state {
         // If it waits for room, it ends only by an error, when its log is closed.
         Err(_) if inner.is_stopping.load(Ordering::Acquire) => {}
-        Err(Fatal::Stopped) => {}
+        // Even "stopped": so it ends when its task that applies has died.
         Err(fatal) => on_fault(&format!("consensus failed: {fatal}")),
         // Whoever comes to an end says so before.
         Ok(()) => on_fault("consensus panicked"),

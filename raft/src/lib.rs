@@ -20,7 +20,6 @@
 #[cfg(test)]
 extern crate self as raft;
 
-mod acks;
 mod adapter;
 mod beside;
 mod consensus;

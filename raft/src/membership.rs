@@ -384,10 +384,8 @@ impl<S: StateMachine> Inner<S> {
         }
     }
 
-    /// Ends a leadership that `to` has not taken over. openraft serves nothing until somebody leads
-    /// anew, and as long as this node leads it stands for no election, though it may be the only one that has
-    /// all of the log. So it votes for `to`, which has not asked: then it follows nobody, and whoever may
-    /// be elected will be.
+    /// Ends this leadership, which openraft never does before somebody is elected. So this node votes for `to`, which has
+    /// not asked: then it follows nobody, and whoever may be elected will be.
     pub(crate) async fn resign(&self, to: NodeId) {
         let metrics = self.metrics();
         if !metrics.state.is_leader() {
@@ -397,7 +395,7 @@ impl<S: StateMachine> Inner<S> {
         let last = metrics.last_log_index.map(|index| LogId { leader_id, index });
         let mut request = VoteRequest::new(Vote::new(leader_id.term + 1, to), last);
         // Nobody's lease is in the way: it is this node's own.
-        request.leadership_transfer = true;
+        request.leadership_transfer_from = Some(metrics.vote);
         // Consensus that has stopped leads no more either.
         let _ = self.raft().vote(request).await;
     }

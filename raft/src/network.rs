@@ -17,17 +17,16 @@ use openraft::network::{
     RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential,
 };
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
-    StreamAppendResult, TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderError,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use proto::node::v1 as wire;
 use proto::node::v1::consensus_client::ConsensusClient;
-use tokio::sync::oneshot;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
-use crate::acks::Acks;
 use crate::convert::{
     entry_out, entry_size, log_id_in, required_vote, some_log_id_in, some_log_id_out, vote_in,
     vote_out,
@@ -39,18 +38,16 @@ use crate::options::Options;
 use crate::peers::{Peers, Purpose};
 use crate::probe::{Probes, probe};
 use crate::recency::Recency;
-use crate::snapshot::SnapshotDir;
 use crate::snapshot::send::{self, SendError};
+use crate::snapshot::{Snapshot, SnapshotDir};
 use crate::speakers::Speakers;
 use crate::stage::{Meter, OnStage};
-use crate::types::{ClusterId, LeaderId, LogId, Node, NodeId, ShardId, Types, Vote};
+use crate::types::{ClusterId, Node, NodeId, ShardId, Types, Vote};
 use answers::{Answers, Unanswered, answers};
 pub(crate) use calls::Calls;
 
 mod answers;
 mod calls;
-
-type Snapshot = openraft::Snapshot<LeaderId, NodeId, Node, SnapshotDir>;
 
 /// Who speaks for which shard.
 #[derive(Clone)]
@@ -61,7 +58,6 @@ pub(crate) struct Sender {
     pub speakers: Speakers,
     pub probes: Arc<Probes>,
     pub recency: Arc<Recency>,
-    pub acks: Arc<Acks>,
 }
 
 impl Sender {
@@ -232,7 +228,8 @@ impl Client {
             vote: Some(vote_out(&request.vote)),
             last_log_id: some_log_id_out(&request.last_log_id),
             pre_vote,
-            transfer: request.leadership_transfer,
+            transfer: request.leadership_transfer_from.is_some(),
+            transfer_from: request.leadership_transfer_from.as_ref().map(vote_out),
         };
         self.learn_clock::<S>(option.hard_ttl()).await?;
         let mut client = self.connected::<S>()?;
@@ -247,22 +244,20 @@ impl Client {
         &mut self,
         input: impl Stream<Item = AppendEntriesRequest<Types<S>>> + Send + Unpin + 'static,
     ) -> Result<Answers<S>, RPCError<Types<S>>> {
-        // openraft pauses after a failure where it makes the next request: before one is asked for,
-        // a member that cannot be reached would be tried without a pause.
+        // Only when there is something to send: else each shard that rests would try a dead member for ever.
         let mut input = input.peekable();
-        std::pin::Pin::new(&mut input).peek().await;
+        if std::pin::Pin::new(&mut input).peek().await.is_none() {
+            return Ok(Box::pin(futures::stream::empty()));
+        }
         let patience = self.options.idle_timeout;
         let mut route = self.route::<S>(patience).await?;
-        let unanswered = Unanswered::new(self, patience);
+        let unanswered = Unanswered::new(Arc::clone(&self.growth), patience);
         let (sent, speakers) = (unanswered.clone(), self.sender.speakers.clone());
         let meter = Meter(Arc::clone(&self.on_stage));
         let recency = Arc::clone(&self.sender.recency);
-        // The connection may go on asking for requests after the answers are given up. All streams to a member draw
-        // from one source, so it would take those of the next one, and nobody would miss them.
-        let (open, closed) = oneshot::channel::<()>();
-        let requests = input.take_until(closed).map(move |request| {
+        let requests = read_ahead(input).map(move |request| {
             let after = request.prev_log_id.map_or(0, |id| id.index);
-            sent.push(request.vote.leader_id, after, request.entries.iter().map(entry_size).sum());
+            sent.push(after, request.entries.iter().map(entry_size).sum());
             // If another process speaks for the member since, the one at this stream has to know.
             route.target_start = speakers.last(route.target);
             meter.sent(append_out(route.clone(), &request, &recency))
@@ -270,11 +265,24 @@ impl Client {
         let mut client = self.connected::<S>()?;
         let call = client.append(requests);
         let replies = self.call::<S, _>(RPCTypes::AppendEntries, patience, call).await?;
-        let answers = answers::<S>(replies, unanswered, Arc::clone(&self.on_stage));
-        Ok(Box::pin(answers.inspect(move |_| {
-            let _held = &open;
-        })))
+        Ok(answers::<S>(replies, unanswered, Arc::clone(&self.on_stage)))
     }
+}
+
+/// Takes each item from a task of its own. A connection that is full stops polling, perhaps amid a read of the log; and a
+/// purge would wait for that read, with all of consensus behind it.
+fn read_ahead<T: Send + 'static>(
+    mut items: impl Stream<Item = T> + Send + Unpin + 'static,
+) -> ReceiverStream<T> {
+    let (sender, receiver) = mpsc::channel(1);
+    tokio::spawn(async move {
+        while let Ok(room) = sender.reserve().await
+            && let Some(item) = items.next().await
+        {
+            room.send(item);
+        }
+    });
+    ReceiverStream::new(receiver)
 }
 
 fn append_out<S: StateMachine>(
@@ -295,12 +303,14 @@ fn append_out<S: StateMachine>(
 
 fn append_result<S: StateMachine>(
     reply: wire::AppendReply,
-) -> Result<StreamAppendResult<Types<S>>, RPCError<Types<S>>> {
+) -> Result<AppendResult<Types<S>>, RPCError<Types<S>>> {
     use wire::append_reply::Outcome;
     match reply.outcome {
         Some(Outcome::Matched(matched)) => Ok(Ok(some_log_id_in(&matched.log_id))),
-        Some(Outcome::Conflict(id)) => Ok(Err(StreamAppendError::Conflict(log_id_in(&id)))),
-        Some(Outcome::HigherVote(vote)) => Ok(Err(StreamAppendError::HigherVote(vote_in(&vote)))),
+        Some(Outcome::Conflict(id)) => {
+            Ok(Err(AppendError::Conflict { log_id: log_id_in(&id), hint: None }))
+        }
+        Some(Outcome::HigherVote(vote)) => Ok(Err(AppendError::HigherVote(vote_in(&vote)))),
         Some(Outcome::Refused(why)) => Err(unreachable::<S>(&why)),
         None => Err(unreachable::<S>(&"an append was answered with nothing")),
     }
@@ -313,11 +323,8 @@ impl<S: StateMachine> RaftNetworkV2<Types<S>> for Client {
         &mut self,
         request: AppendEntriesRequest<Types<S>>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types<S>>, RPCError<Types<S>>> {
-        let last: Option<LogId> =
-            request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
+    ) -> Result<AppendResult<Types<S>>, RPCError<Types<S>>> {
         let route = self.route::<S>(option.hard_ttl()).await?;
-        let stamp = self.sender.acks.stamp(request.vote.leader_id);
         let message = append_out(route, &request, &self.sender.recency);
         let mut client = self.connected::<S>()?;
         let message = Meter(Arc::clone(&self.on_stage)).sent(message);
@@ -325,17 +332,11 @@ impl<S: StateMachine> RaftNetworkV2<Types<S>> for Client {
         let call = calls.call(self.target, message, |requests| client.append(requests));
         let call = call.map_ok(tonic::Response::new);
         let reply = self.call::<S, _>(RPCTypes::AppendEntries, option.hard_ttl(), call).await?;
-        self.sender.acks.note(self.target, stamp, &reply);
         // Any other answer ends a stream of appends.
         if matches!(reply.outcome, Some(wire::append_reply::Outcome::Matched(_))) {
             self.heartbeats = calls;
         }
-        Ok(match append_result::<S>(reply)? {
-            Ok(matched) if matched == last => AppendEntriesResponse::Success,
-            Ok(matched) => AppendEntriesResponse::PartialSuccess(matched),
-            Err(StreamAppendError::Conflict(_)) => AppendEntriesResponse::Conflict,
-            Err(StreamAppendError::HigherVote(vote)) => AppendEntriesResponse::HigherVote(vote),
-        })
+        append_result::<S>(reply)
     }
 
     fn stream_append<'s, I>(
@@ -345,7 +346,7 @@ impl<S: StateMachine> RaftNetworkV2<Types<S>> for Client {
     ) -> BoxFuture<
         's,
         Result<
-            BoxStream<'s, Result<StreamAppendResult<Types<S>>, RPCError<Types<S>>>>,
+            BoxStream<'s, Result<AppendResult<Types<S>>, RPCError<Types<S>>>>,
             RPCError<Types<S>>,
         >,
     >
@@ -374,11 +375,7 @@ impl<S: StateMachine> RaftNetworkV2<Types<S>> for Client {
         request: VoteRequest<Types<S>>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types<S>>, RPCError<Types<S>>> {
-        let mut reply = self.ask_vote::<S>(request, true, option).await?;
-        // openraft would take the vote that this node has cast, once committed, for a later one,
-        // and give up the round. It adopts no vote as committed anyway.
-        reply.vote.committed = false;
-        Ok(reply)
+        self.ask_vote(request, true, option).await
     }
 
     async fn transfer_leader(

@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 
 use crate::consensus::LogStore;
 use crate::convert::{entry_size, since_proposal};
+use crate::log::Outlines;
 use crate::machine::StateMachine;
 use crate::recency::Recency;
 use crate::stage::{OnStage, Stage};
@@ -172,14 +173,14 @@ where
     S: StateMachine,
     L: LogStore<S>,
 {
-    type LogReader = L::LogReader;
+    type LogReader = Outlines;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<Types<S>>> {
         self.log.get_log_state().await
     }
 
     async fn get_log_reader(&mut self) -> Self::LogReader {
-        self.log.get_log_reader().await
+        Outlines(self.log.get_log_reader().await)
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {

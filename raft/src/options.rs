@@ -30,8 +30,8 @@ pub const COMMAND_BYTES_MAX: usize = 512 << 20;
 /// Settings of one shard. Times are in milliseconds where the name says so.
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// How often an idle leader shows that it is alive. Must exceed what an fsync takes at its
-    /// worst on a follower, as an acknowledgement waits for it.
+    /// How often an idle leader shows that it is alive. A follower whose fsync takes longer
+    /// than this does not answer until it is done.
     pub heartbeat_ms: u64,
     /// Least time without a leader before standing for election, after the lease.
     pub election_min_ms: u64,
@@ -121,7 +121,7 @@ impl Options {
             election_timeout_min: self.election_min_ms,
             election_timeout_max: self.election_max_ms,
             enable_pre_vote: Some(true),
-            // A restarted leader may not lead again with a state machine that lags its log.
+            // A restarted leader would stand at once, without a pre-vote and whatever its priority.
             enable_leader_restore: Some(false),
             // Followers of a leader that has lost its quorum must notice. One that may rest would be taken for such a leader,
             // and resigns instead.
@@ -131,8 +131,7 @@ impl Options {
             max_append_entries: Some(4096),
             // What is committed waits in the log while the state machine is busy, not in consensus.
             state_machine_channel_size: Some(1 << 20),
-            // Room for these is made ahead in each shard. Few entries are proposed at a time, and nobody reads their stages.
-            api_batch_capacity: 64,
+            // Room for these is made ahead in each shard, and nobody reads them.
             log_stage_capacity: Some(1),
             // Snapshots and purges are ours to trigger: by bytes, not by entries.
             snapshot_policy: SnapshotPolicy::Never,

@@ -23,7 +23,7 @@ use crate::network::{Calls, Sender};
 use crate::options::Options;
 use crate::peers::{Peers, Purpose};
 use crate::recency::Moment;
-use crate::types::{LogId, Node, NodeId, StoredMembership, Types};
+use crate::types::{Node, NodeId, Types};
 
 /// Why a read cannot be linearizable now. The read itself did nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -200,22 +200,18 @@ impl<S: StateMachine> Rounds<S> {
         self.ask_leader(id, &node, calls).await.map(|index| Found { index, has_led: false })
     }
 
-    /// A leader without a vote gets no lease: if it leaves a single voter behind, that elects itself at once.
+    /// A leader without a vote gets no lease: if it leaves a single voter behind, that may elect itself at once.
     fn votes(&self) -> bool {
-        self.members().voter_ids().any(|id| id == self.sender.node)
-    }
-
-    fn members(&self) -> Arc<StoredMembership> {
-        Arc::clone(&self.raft.server_metrics().borrow_watched().membership_config)
+        let members = Arc::clone(&self.raft.server_metrics().borrow_watched().membership_config);
+        members.voter_ids().any(|id| id == self.sender.node)
     }
 
     async fn as_leader(&self) -> Round {
-        let round = self.sender.acks.begin_round();
         let option = LinearizerOption::new(Some(Duration::ZERO), true);
         let option = option.with_wait_timeout(self.options.lease());
         match self.raft.get_read_linearizer(option).await {
             Ok(_) if Mutant::NoTermGate.is_on() => Round::Index(*self.applied.borrow()),
-            Ok(linearizer) => self.confirm(*linearizer.read_log_id().log_id(), round).await,
+            Ok(linearizer) => Round::Index(linearizer.read_log_id().index()),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
                 Round::NotLeader(forward.leader_id.zip(forward.leader_node))
             }
@@ -223,16 +219,6 @@ impl<S: StateMachine> Rounds<S> {
                 Round::Failed(ReadError::NoQuorum)
             }
             Err(RaftError::Fatal(_)) => Round::Failed(ReadError::Stopped),
-        }
-    }
-
-    /// openraft's word for the quorum is not enough: see [`crate::acks`]. Mostly the replies are there already.
-    async fn confirm(&self, read: LogId, round: u64) -> Round {
-        let members = self.members();
-        let quorum = self.sender.acks.await_quorum(members.membership(), read.leader_id, round);
-        match timeout(self.options.lease(), quorum).await {
-            Ok(()) => Round::Index(read.index),
-            Err(_) => Round::Failed(ReadError::NoQuorum),
         }
     }
 

@@ -4,8 +4,8 @@
 //! acknowledged before the round began.
 //!
 //! **Lease.** A round at the leader was answered by a quorum, of which nobody votes or stands for
-//! `election_min_ms` from then: openraft sees to that while the process runs, and
-//! [`Consensus::keep_promise`] after a restart. So for nine tenths of that time from the beginning of
+//! `election_min_ms` from then: openraft sees to that, also after a restart.
+//! So for nine tenths of that time from the beginning of
 //! the round, which leaves room for clocks of different speed, nobody else leads. The exceptions all
 //! begin at the leader, and end its lease first: it hands over, it votes, or members change.
 //!
@@ -136,17 +136,6 @@ impl<S: StateMachine> Consensus<S> {
         }
         let deadline = tokio::time::Instant::now() + self.options().read_timeout;
         Box::pin(crate::read::reach(self.watch_applied(), index, deadline)).await.map(drop)
-    }
-
-    /// Returns when this node may vote. openraft forgets in a restart when it has last answered a leader,
-    /// which may have been just before.
-    pub(crate) async fn keep_promise(&self) {
-        let Recency { opened, promise, .. } = *self.sender().recency;
-        let has_followed = || self.raft().with_raft_state(|state| state.vote_ref().committed);
-        // Consensus that has stopped votes for nobody.
-        if opened.elapsed() < promise && has_followed().await.unwrap_or(false) {
-            tokio::time::sleep(promise.saturating_sub(opened.elapsed())).await;
-        }
     }
 }
 

@@ -64,10 +64,27 @@ impl<S: StateMachine> Inner<S> {
         let is_new = self.rest.is_resting.swap(rests, SeqCst) != rests;
         if is_new {
             self.raft().runtime_config().tick(!rests);
+            // Until `stand_by` allows it again.
+            self.raft().runtime_config().elect(false);
             *times = None;
             *self.rest.awake.lock() = (!rests).then(|| Arc::clone(&self.sender().probes.awake));
         }
         is_new
+    }
+
+    /// Whether it stands for election when its leader is silent; never while it rests.
+    pub(crate) async fn allow_elections(&self, allowed: bool) {
+        if self.switch_elections(allowed) && allowed {
+            // openraft may forget a timeout that has ended just before. Consensus that has stopped says so elsewhere.
+            let _ = self.raft().trigger().tick().await;
+        }
+    }
+
+    /// Returns whether that is new. To set what is set would wake consensus.
+    fn switch_elections(&self, allowed: bool) -> bool {
+        let (_times, config) = (self.rest.times.lock(), self.raft().runtime_config());
+        let allowed = allowed && !self.rest.is_resting.load(SeqCst);
+        (config.is_elect_enabled() != allowed).then(|| config.elect(allowed)).is_some()
     }
 
     /// How long housekeeping waits until its next look, if it is `usual` where there is anything to do. The waits of all

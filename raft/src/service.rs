@@ -11,8 +11,7 @@ use std::time::{Duration, Instant};
 use futures::future::ready;
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, StreamAppendError, StreamAppendResult,
-    TransferLeaderRequest, VoteRequest,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteRequest,
 };
 use parking_lot::{Mutex, RwLock};
 use prost::Message;
@@ -26,7 +25,8 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::consensus::Consensus;
 use crate::contact::Lost;
 use crate::convert::{
-    Malformed, entry_in, log_id_out, required_vote, some_log_id_in, some_log_id_out, vote_out,
+    Malformed, entry_in, log_id_out, required_vote, some_log_id_in, some_log_id_out, vote_in,
+    vote_out,
 };
 use crate::greeting;
 use crate::machine::StateMachine;
@@ -140,20 +140,9 @@ impl<S: StateMachine> consensus_server::Consensus for ConsensusService<S> {
         let consensus = self.shard(&request.get_ref().route)?;
         count_received(&consensus, request.get_ref());
         let request = append_in::<S>(request.into_inner()).map_err(malformed)?;
-        let last = last_of(&request);
-        let previous = request.prev_log_id;
         consensus.heard_from_leader();
         let reply = consensus.raft().append_entries(request).await.map_err(stopped)?;
-        let outcome = match reply {
-            AppendEntriesResponse::Success => matched(last),
-            AppendEntriesResponse::PartialSuccess(upto) => matched(upto),
-            AppendEntriesResponse::Conflict => {
-                let previous = previous.ok_or_else(|| Status::internal("conflict with nothing"))?;
-                Outcome::Conflict(log_id_out(&previous))
-            }
-            AppendEntriesResponse::HigherVote(vote) => Outcome::HigherVote(vote_out(&vote)),
-        };
-        Ok(Response::new(wire::AppendReply { outcome: Some(outcome) }))
+        Ok(Response::new(append_out::<S>(reply)))
     }
 
     async fn vote(
@@ -164,12 +153,12 @@ impl<S: StateMachine> consensus_server::Consensus for ConsensusService<S> {
         let consensus = self.shard(&message.route)?;
         let vote = required_vote(&message.vote).map_err(malformed)?;
         let mut request = VoteRequest::new(vote, some_log_id_in(&message.last_log_id));
-        // A transfer that comes late must not end the lease of one who has won its term meanwhile.
-        request.leadership_transfer =
-            message.transfer && consensus.status().term < vote.leader_id.term;
-        if !request.leadership_transfer {
-            consensus.keep_promise().await;
-        }
+        request.leadership_transfer_from =
+            message.transfer_from.as_ref().map(vote_in).or_else(|| {
+                // An older node does not tell who has asked it. That has led in the term before.
+                let own = message.transfer.then(|| consensus.0.metrics().vote);
+                own.filter(|own| own.leader_id.term + 1 == vote.leader_id.term)
+            });
         // Who asks has missed its leader, which may only rest.
         consensus.stir();
         let raft = consensus.raft();
@@ -281,10 +270,7 @@ impl<S: StateMachine> ConsensusService<S> {
         let refused = Arc::new(Mutex::new(None));
         let requests = accepted(consensus.clone(), first, rest, Arc::clone(&refused));
         let results = consensus.raft().stream_append(requests);
-        let replies = results.map(|result| match result {
-            Ok(result) => Ok(append_out::<S>(result)),
-            Err(fatal) => Err(stopped(fatal)),
-        });
+        let replies = results.map_err(stopped).and_then(move |it| reply(consensus.clone(), it));
         let refusal = stream::iter([()]).filter_map(move |()| {
             let refused = refused.lock().take();
             async move { refused.map(Err) }
@@ -293,9 +279,21 @@ impl<S: StateMachine> ConsensusService<S> {
     }
 }
 
-/// The answer to a heartbeat waits until all that was accepted before it is on disk. A stream that
-/// brings more than the disk takes is read no further until less than this waits: a few heartbeats'
-/// worth on a slow disk.
+/// openraft answers a heartbeat whatever the disk does. But a member whose disk hangs must not pass for one that can lead, or
+/// be part of a quorum.
+async fn reply<S: StateMachine>(
+    consensus: Consensus<S>,
+    result: AppendResult<Types<S>>,
+) -> Result<wire::AppendReply, Status> {
+    let heartbeat = Duration::from_millis(consensus.options().heartbeat_ms);
+    if let Some(stall) = consensus.log().stall(heartbeat) {
+        stall.await.map_err(stopped)?;
+    }
+    Ok(append_out::<S>(result))
+}
+
+/// A stream that brings more than the disk takes is read no further until less than this waits: a few heartbeats' worth on a
+/// slow disk.
 const UNWRITTEN_BYTES_MAX: u64 = 8 << 20;
 
 /// The appends of a stream up to the first that is not for this shard and node.
@@ -384,22 +382,12 @@ async fn receive<S: StateMachine>(
 }
 
 /// Hands a snapshot to consensus, and returns the vote of this node.
-///
-/// One that ends within the entries from this leader would set openraft's progress back, and those
-/// behind it would not be applied. Told first that it is committed, openraft applies the log instead.
 pub(crate) async fn install<S: StateMachine>(
     consensus: &Consensus<S>,
     vote: Vote,
     dir: SnapshotDir,
 ) -> std::io::Result<Vote> {
-    let leader_commit = dir.meta().last_log_id;
-    check_commit(&vote, leader_commit).map_err(std::io::Error::other)?;
-    // With no previous entry it cuts nothing off, and commits only what is known to match.
-    let commit =
-        AppendEntriesRequest { vote, prev_log_id: None, leader_commit, entries: Vec::new() };
-    // A vote that is refused here is refused with the snapshot, too.
-    let told = consensus.raft().append_entries(commit).await;
-    told.map_err(|fatal| std::io::Error::other(fatal.to_string()))?;
+    check_commit(&vote, dir.meta().last_log_id).map_err(std::io::Error::other)?;
     let snapshot = openraft::Snapshot { meta: dir.meta().clone(), snapshot: dir };
     let installed = consensus.raft().install_full_snapshot(vote, snapshot).await;
     let installed = installed.map_err(|fatal| std::io::Error::other(fatal.to_string()))?;
@@ -450,21 +438,13 @@ fn check_origin(vote: &Vote, previous: Option<LogId>, entries: &[Entry]) -> Resu
     }
 }
 
-fn last_of<S: StateMachine>(request: &AppendEntriesRequest<Types<S>>) -> Option<LogId> {
-    request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id)
-}
-
-fn append_out<S: StateMachine>(result: StreamAppendResult<Types<S>>) -> wire::AppendReply {
+fn append_out<S: StateMachine>(result: AppendResult<Types<S>>) -> wire::AppendReply {
     let outcome = match result {
-        Ok(upto) => matched(upto),
-        Err(StreamAppendError::Conflict(id)) => Outcome::Conflict(log_id_out(&id)),
-        Err(StreamAppendError::HigherVote(vote)) => Outcome::HigherVote(vote_out(&vote)),
+        Ok(upto) => Outcome::Matched(wire::Matched { log_id: some_log_id_out(&upto) }),
+        Err(AppendError::Conflict { log_id, .. }) => Outcome::Conflict(log_id_out(&log_id)),
+        Err(AppendError::HigherVote(vote)) => Outcome::HigherVote(vote_out(&vote)),
     };
     wire::AppendReply { outcome: Some(outcome) }
-}
-
-fn matched(upto: Option<LogId>) -> Outcome {
-    Outcome::Matched(wire::Matched { log_id: some_log_id_out(&upto) })
 }
 
 fn malformed(error: Malformed) -> Status {

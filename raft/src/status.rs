@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
-use openraft::metrics::RaftMetrics;
+use openraft::metrics::{RaftMetrics, RaftServerMetrics};
+use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{Instant as _, Raft, ServerState};
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -57,9 +58,9 @@ pub struct Status {
     pub purged: u64,
     /// Index of the entry that the membership comes from.
     pub membership_index: u64,
-    /// Members with a vote. While voters change, of the old and the new set.
+    /// Members with a vote. While one replaces another, of the old and the new set.
     pub voters: BTreeSet<NodeId>,
-    /// Each of which has to agree by a majority: one set, or two while voters change.
+    /// Each of which has to agree by a majority: one set, or two while one voter replaces another.
     pub voter_sets: Vec<BTreeSet<NodeId>>,
     /// Members without.
     pub learners: BTreeSet<NodeId>,
@@ -79,7 +80,7 @@ impl Status {
         self.role == Role::Leader
     }
 
-    /// Whether voters are changing.
+    /// Whether there are two sets of voters.
     pub fn is_joint(&self) -> bool {
         self.voter_sets.len() > 1
     }
@@ -115,7 +116,7 @@ impl Status {
             membership_index: index(stored.log_id()),
             voters: membership.voter_ids().collect(),
             voter_sets: membership.get_joint_config().clone(),
-            learners: membership.learner_ids().collect(),
+            learners: membership.non_write_voter_ids().collect(),
             members: membership.nodes().map(|(id, node)| (*id, node.clone())).collect(),
             replication: replication.map(|(id, matched)| (*id, index(matched))).collect(),
             silent_ms: heartbeat
@@ -140,6 +141,38 @@ fn role<S: StateMachine>(metrics: &RaftMetrics<Types<S>>) -> Role {
     }
 }
 
+/// Follows vote, role, leader and members. openraft tells of those with every message of a leader, changed or not.
+pub(crate) struct Roles<S: StateMachine> {
+    metrics: WatchReceiverOf<Types<S>, RaftServerMetrics<Types<S>>>,
+    seen: RaftServerMetrics<Types<S>>,
+}
+
+impl<S: StateMachine> Roles<S> {
+    pub fn of(raft: &Raft<Types<S>, Adapter<S>>) -> Self {
+        let metrics = raft.server_metrics();
+        let seen = metrics.borrow_watched().clone();
+        Self { metrics, seen }
+    }
+
+    /// Whether this node led after the last change.
+    pub fn leads(&self) -> bool {
+        self.seen.state == ServerState::Leader
+    }
+
+    /// Waits for the next change. False when consensus has ended.
+    pub async fn changed(&mut self) -> bool {
+        while self.metrics.changed().await.is_ok() {
+            let now = self.metrics.borrow_and_update();
+            self.seen.last_leader_contact = now.last_leader_contact;
+            if self.seen != *now {
+                self.seen = now.clone();
+                return true;
+            }
+        }
+        false
+    }
+}
+
 /// How often data may change without a change of leader or membership being waited for.
 const REFRESH: Duration = Duration::from_millis(200);
 
@@ -150,25 +183,25 @@ pub(crate) fn follow<S: StateMachine>(
     applied: watch::Receiver<u64>,
     probes: Option<Arc<Probes>>,
 ) -> watch::Receiver<Status> {
+    let (mut roles, mut data) = (Roles::of(&raft), raft.data_metrics());
     let first = current(&raft, &applied);
     probes.iter().for_each(|probes| probes.note_voters(&first));
     let (sender, receiver) = watch::channel(first);
     tokio::spawn(async move {
-        let (mut server, mut data) = (raft.server_metrics(), raft.data_metrics());
         loop {
             let slow = async {
                 sleep(REFRESH).await;
                 data.changed().await
             };
-            let changed = tokio::select! {
-                changed = server.changed() => changed,
-                changed = slow => changed,
+            let runs = tokio::select! {
+                runs = roles.changed() => runs,
+                changed = slow => changed.is_ok(),
                 () = sender.closed() => return,
             };
             let status = current(&raft, &applied);
             probes.iter().for_each(|probes| probes.note_voters(&status));
             sender.send_if_modified(|old| std::mem::replace(old, status.clone()) != status);
-            if changed.is_err() {
+            if !runs {
                 return;
             }
         }

@@ -26,14 +26,41 @@ async fn a_panic_in_consensus_is_a_fault_of_the_node() {
     eventually("the node to hear of it", || node.fault.lock().is_some()).await;
 }
 
+#[tokio::test]
+async fn so_is_one_in_its_task_that_applies() {
+    let node = alone().await;
+    let _ = node.consensus.raft().with_state_machine::<_, ()>(|_| panic!("on purpose")).await;
+    tokio::spawn(node.consensus.write("x".into()));
+    eventually("the node to hear of it", || node.fault.lock().is_some()).await;
+}
+
+#[tokio::test]
+async fn a_follower_rests_through_heartbeats_and_without_them() {
+    let nodes = support::three(Options::default()).await;
+    let leader = &nodes[support::leader(&nodes).await].consensus;
+    let (term, lease) = (leader.status().term, leader.options().lease());
+    tokio::time::sleep(lease).await;
+    for follower in nodes.iter().filter(|it| it.id() != leader.node()) {
+        follower.consensus.0.set_resting(true);
+        follower.consensus.0.allow_elections(true).await;
+    }
+    tokio::time::sleep(lease).await;
+    leader.0.set_resting(true);
+    tokio::time::sleep(3 * lease).await;
+    assert!(nodes.iter().all(|it| it.consensus.is_resting() && it.consensus.status().term == term));
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_leadership_that_nobody_takes_over_is_not_lost() {
     const NOBODY: NodeId = 99;
     let node = alone().await;
     let (inner, term) = (node.consensus.inner(), node.consensus.status().term);
+    inner.allow_elections(false).await;
     inner.raft().trigger().transfer_leader(NOBODY).await.expect("it runs");
     assert!(node.write("x").await.is_err(), "it waits for another leader");
     inner.resign(NOBODY).await;
+    eventually("it to follow", || !node.consensus.status().is_leader()).await;
+    inner.allow_elections(true).await;
     let leads_anew = || {
         let status = node.consensus.status();
         status.is_leader() && status.term > term
@@ -55,13 +82,17 @@ async fn a_transfer_does_not_end_the_lease_of_who_has_won_its_term() {
     let service = crate::ConsensusService::default();
     service.register(voter.clone());
     let won = asker.status().term;
-    for (term, is_granted) in [(won, false), (won + 1, true)] {
+    let other = Some(Vote { term: won, node: 0, committed: true });
+    for (term, transfer_from, is_granted) in
+        [(won, None, false), (won + 1, other, false), (won + 1, None, true)]
+    {
         let request = VoteRequest {
             route: asker.sender().route(voter.node()),
             vote: Some(Vote { term, node: 9, committed: false }),
             last_log_id: Some(LogId { term: won, node: asker.node(), index: 100 }),
             pre_vote: false,
             transfer: true,
+            transfer_from,
         };
         let reply = service.vote(tonic::Request::new(request)).await.expect("answers");
         assert_eq!(reply.get_ref().granted, is_granted, "in term {term}");
@@ -73,7 +104,8 @@ async fn a_demotion_that_is_left_half_done_removes_nobody() {
     let nodes = support::three(Options::default()).await;
     let leader = support::leader(&nodes).await;
     let (consensus, id) = (&nodes[leader].consensus, nodes[(leader + 1) % 3].id());
-    let demotion = openraft::ChangeMembers::RemoveVoters([id].into());
+    // That of a single voter would be one step.
+    let demotion = openraft::ChangeMembers::ReplaceAllVoters([consensus.node()].into());
     // Polled once, it proposes its first step and never its second.
     let _ = futures::FutureExt::now_or_never(consensus.raft().change_membership(demotion, true));
     eventually("its end", || !consensus.status().voters.contains(&id)).await;
@@ -103,33 +135,8 @@ async fn the_entries_behind_a_snapshot_that_comes_after_them_are_applied() {
             AppendEntriesRequest { vote, prev_log_id: upto, leader_commit: upto, entries };
         follower.consensus.raft().append_entries(request)
     };
-    assert!(append(None, entries).await.expect("it runs").is_success());
+    assert!(append(None, entries).await.expect("it runs").is_ok());
     crate::service::install(&follower.consensus, vote, taken.snapshot).await.expect("it runs");
-    assert!(append(last, Vec::new()).await.expect("it runs").is_success());
+    assert!(append(last, Vec::new()).await.expect("it runs").is_ok());
     eventually("the last entry", || follower.consensus.applied() > index).await;
-}
-
-#[tokio::test]
-async fn a_refused_pre_vote_tells_of_no_later_vote_than_that_for_the_leader() {
-    use crate::types::{Types, Vote};
-    use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
-    use support::list::List;
-
-    let options = Options { election_min_ms: 2000, election_max_ms: 3000, ..Default::default() };
-    let nodes = support::three(options).await;
-    let leader = support::leader(&nodes).await;
-    let (asker, leader) = (nodes[(leader + 1) % 3].consensus.inner(), &nodes[leader]);
-    let mut network = crate::network::Network {
-        sender: asker.sender().clone(),
-        peers: asker.peers().clone(),
-        options: asker.options().clone().into(),
-        growth: Default::default(),
-        on_stage: crate::unwatched(),
-    };
-    let (id, info, term) = (leader.id(), leader.info(), leader.consensus.status().term);
-    let mut client = RaftNetworkFactory::<Types<List>>::new_client(&mut network, id, &info).await;
-    let request = openraft::raft::VoteRequest::new(Vote::new(term + 1, asker.node()), None);
-    let reply = RaftNetworkV2::<Types<List>>::pre_vote(&mut client, request, RPCOption::new(LONG));
-    let reply = reply.await.expect("answers");
-    assert_eq!((reply.vote_granted, reply.vote), (false, Vote::new(term, id)));
 }

@@ -45,15 +45,15 @@ pub type LogId = openraft::LogId<LeaderId>;
 /// What a node promised: the leader it follows, and whether a quorum granted that one.
 pub type Vote = openraft::Vote<LeaderId>;
 /// What an entry carries.
-pub type Payload = openraft::EntryPayload<Command, NodeId, Node>;
+pub type Payload = openraft::EntryPayload<Command, Membership>;
 /// One entry of the log.
 pub type Entry = openraft::Entry<LeaderId, Payload>;
-/// Voters (two sets of them while they change) and learners.
+/// Voters (two sets of them while one replaces another) and learners.
 pub type Membership = openraft::Membership<NodeId, Node>;
 /// A membership and the entry it came from.
-pub type StoredMembership = openraft::StoredMembership<LeaderId, NodeId, Node>;
+pub type StoredMembership = openraft::StoredMembership<LeaderId, Membership>;
 /// Which state a snapshot holds.
-pub type SnapshotMeta = openraft::SnapshotMeta<LeaderId, NodeId, Node>;
+pub type SnapshotMeta = openraft::SnapshotMeta<LeaderId, Membership>;
 
 /// A Raft group of this cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -186,6 +186,8 @@ impl<S: StateMachine> RaftTypeConfig for Types<S> {
     type Term = u64;
     type LeaderId = LeaderId;
     type Vote = Vote;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<NodeId, Node>;
     type Payload = Payload;
     type Entry = Entry;
     type AsyncRuntime = openraft_rt_tokio::TokioRuntime;

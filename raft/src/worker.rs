@@ -42,6 +42,8 @@ pub trait Flushed: Send + Sync {
     fn reached(&self, index: u64) -> BoxFuture<'_, io::Result<()>>;
     /// Waits until no more than so many bytes wait to be written; not at all if that is so.
     fn has_room(&self, bytes: u64) -> Option<BoxFuture<'_, io::Result<()>>>;
+    /// See [`crate::log::Flushed::stall`].
+    fn stall(&self, limit: Duration) -> Option<BoxFuture<'_, io::Result<()>>>;
 }
 
 impl Flushed for crate::log::Flushed {
@@ -56,6 +58,10 @@ impl Flushed for crate::log::Flushed {
     fn has_room(&self, bytes: u64) -> Option<BoxFuture<'_, io::Result<()>>> {
         let is_full = self.pending_bytes() > bytes;
         is_full.then(|| Box::pin(async move { Ok(self.room(bytes).await?) }) as _)
+    }
+
+    fn stall(&self, limit: Duration) -> Option<BoxFuture<'_, io::Result<()>>> {
+        self.stall(limit).map(|stall| Box::pin(async move { Ok(stall.await?) }) as _)
     }
 }
 

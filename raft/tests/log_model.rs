@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::TryStreamExt;
 use log_disk::{C, Driven, MemoryDisk, Step, open, small_options};
 use openraft::storage::{RaftLogReader, RaftLogStorage};
 use parking_lot::Mutex;
@@ -145,7 +144,7 @@ async fn a_replacement_must_be_flushed_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn reads_are_bounded_and_streams_are_whole() {
+async fn reads_are_bounded() {
     let (_disk, _wal, mut shard) = one_shard(small_options()).await;
     shard.step(entries(1, 1..=50)).await.expect("done");
     shard.settle().await;
@@ -157,10 +156,6 @@ async fn reads_are_bounded_and_streams_are_whole() {
         assert!((1..10).contains(&some.len()), "{} from {start}", some.len());
         assert!(some.iter().zip(start..).all(|(entry, index)| entry.log_id == id(1, index)));
     }
-    let stream = RaftLogReader::<C>::entries_stream(&mut reader, 0..100).await;
-    let all: Vec<_> = stream.try_collect().await.expect("reads");
-    let indexes: Vec<_> = all.iter().map(|entry| entry.log_id.index).collect();
-    assert_eq!(indexes, (1..=60).collect::<Vec<_>>());
     let missing = RaftLogReader::<C>::limited_get_log_entries(&mut reader, 61, 70).await;
     assert!(missing.expect("it asks for what is not there yet").is_empty());
 }

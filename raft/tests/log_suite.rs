@@ -10,7 +10,7 @@ use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::{RaftSnapshotBuilder, Snapshot, StorageError};
 use parking_lot::Mutex;
 use raft::log::{LogError, ShardLog, Wal, WalOptions};
-use raft::types::{LeaderId, LogId, Node, NodeId, Payload, SnapshotMeta, StoredMembership, Types};
+use raft::types::{LeaderId, LogId, Membership, Payload, SnapshotMeta, StoredMembership, Types};
 use raft::{Checkpointer, Committed, Records, ShardId, StateMachine};
 use tempfile::TempDir;
 
@@ -51,7 +51,7 @@ struct Applied {
     snapshot: Arc<Mutex<Option<SnapshotMeta>>>,
 }
 
-type AppliedSnapshot = Snapshot<LeaderId, NodeId, Node, Kept>;
+type AppliedSnapshot = Snapshot<LeaderId, Membership, Kept>;
 
 impl RaftSnapshotBuilder<C> for Applied {
     type SnapshotData = Kept;

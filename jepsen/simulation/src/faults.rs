@@ -214,6 +214,14 @@ fn change_members(world: &mut World) {
     let what = world.rng.random_range(0..5);
     match (what, learner, voter) {
         (0 | 1, None, _) if status.members.len() < 6 => node.spawn(join(consensus, changes)),
+        // The only change that takes two steps. With shards a node would have to give up its replicas first.
+        (2, Some(new), Some(old)) if world.common.plan.is_none() => node.spawn(async move {
+            let replaced = consensus.replace(old, new, false).await;
+            note!("replaced {old} by {new}: {replaced:?}");
+            if replaced.is_ok() {
+                changes.lock().push(Change::Removed(old));
+            }
+        }),
         (0..=2, Some(id), _) => node.spawn(async move {
             let promoted = consensus.promote(id, false).await;
             note!("promoted {id}: {promoted:?}");
@@ -222,7 +230,6 @@ fn change_members(world: &mut World) {
             let demoted = consensus.demote(id, false).await;
             note!("demoted {id}: {demoted:?}");
         }),
-        // With shards a node would have to give up its replicas first.
         (_, _, Some(id)) if status.voters.len() > 2 && world.common.plan.is_none() => {
             node.spawn(async move {
                 let removed = consensus.remove(id, false).await;

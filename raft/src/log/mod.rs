@@ -27,6 +27,7 @@ mod disk;
 mod error;
 mod housekeeping;
 mod index;
+mod outlines;
 mod record;
 mod recovery;
 mod room;
@@ -49,6 +50,7 @@ use parking_lot::Mutex;
 
 pub use disk::{Directory, Disk, DiskFile};
 pub use error::LogError;
+pub(crate) use outlines::Outlines;
 pub use stats::{HistogramSnapshot, WalStats};
 pub use store::{Flushed, LogTypes, ShardLog, ShardLogReader};
 

@@ -7,11 +7,10 @@
 
 use std::fmt::{self, Debug};
 use std::io;
-use std::ops::{Bound, RangeBounds};
+use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
+use std::time::Duration;
 
-use futures::Stream;
-use futures::stream;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use openraft::{OptionalSend, RaftTypeConfig};
 use tokio::sync::oneshot;
@@ -199,8 +198,14 @@ impl ShardLogReader {
         blocking(read).await
     }
 
+    /// Those of some indexes that are in the log.
+    pub(super) fn part_of(&self, range: &impl RangeBounds<u64>) -> Range<u64> {
+        let ((start, end), (first, next)) = (bounds(range), self.shard.range());
+        start.max(first)..end.min(next)
+    }
+
     /// The first entries of a range that is not empty, which must be there.
-    async fn read_first(&self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
+    pub(crate) async fn read_first(&self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         let entries = self.read((start, end), self.wal.writer().options.read_bytes).await?;
         match entries.first() {
             Some(first) if first.log_id.index == start => Ok(entries),
@@ -238,46 +243,8 @@ impl<C: LogTypes> RaftLogReader<C> for ShardLogReader {
         }
     }
 
-    /// In pieces: a restarted node may have to apply more than fits into memory.
-    async fn entries_stream<RB>(
-        &mut self,
-        range: RB,
-    ) -> impl Stream<Item = io::Result<Entry>> + OptionalSend
-    where
-        RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
-    {
-        let (start, end) = bounds(&range);
-        let (first, next) = self.shard.range();
-        let pieces = Pieces {
-            reader: self.clone(),
-            next: start.max(first),
-            end: end.min(next),
-            piece: vec![].into_iter(),
-        };
-        Box::pin(stream::try_unfold(pieces, Pieces::next))
-    }
-
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
         Ok(self.wal.writer().state(self.shard.id()).vote)
-    }
-}
-
-/// A range of entries, read piece by piece.
-struct Pieces {
-    reader: ShardLogReader,
-    next: u64,
-    end: u64,
-    piece: std::vec::IntoIter<Entry>,
-}
-
-impl Pieces {
-    async fn next(mut self) -> io::Result<Option<(Entry, Self)>> {
-        if self.piece.len() == 0 && self.next < self.end {
-            let entries = self.reader.read_first(self.next, self.end).await?;
-            self.next += entries.len() as u64;
-            self.piece = entries.into_iter();
-        }
-        Ok(self.piece.next().map(|entry| (entry, self)))
     }
 }
 
@@ -308,6 +275,14 @@ impl Flushed {
     /// Waits until everything up to entry `index`, which must be in the log, is durable.
     pub async fn reached(&self, index: u64) -> Result<()> {
         self.until(|durable| self.0.shard.is_flushed(index, durable)).await
+    }
+
+    /// If entries wait for a write that has taken longer than `limit` already: waits for its end.
+    pub fn stall(&self, limit: Duration) -> Option<impl Future<Output = Result<()>>> {
+        let (writer, last) = (self.0.wal.writer(), self.0.part_of(&..).next_back()?);
+        let before = writer.progress.borrow().durable;
+        let is_stalled = !self.0.shard.is_flushed(last, before) && writer.busy_for() > limit;
+        is_stalled.then(|| self.until(move |durable| durable != before))
     }
 
     /// Waits for something that comes with what is durable.

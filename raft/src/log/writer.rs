@@ -68,8 +68,8 @@ struct Core {
     closed: bool,
     /// The writer sleeps until it is woken.
     asleep: bool,
-    /// Somebody writes a chunk.
-    writing: bool,
+    /// Since when somebody writes a chunk.
+    writing: Option<Instant>,
     /// How long the last write and its sync took.
     took: Duration,
 }
@@ -170,11 +170,11 @@ impl Core {
         let bytes = self.chunk.bytes.len();
         let quick = self.took < took_max && (1..=IN_PLACE_BYTES_MAX).contains(&bytes);
         let usable = self.failed.is_none() && !self.closing;
-        if !quick || !usable || self.writing || !self.full.is_empty() {
+        if !quick || !usable || self.writing.is_some() || !self.full.is_empty() {
             return None;
         }
         let segment = segments.get(self.chunk.segment)?;
-        self.writing = true;
+        self.writing = Some(Instant::now());
         Some((segment, self.take_chunk()))
     }
 
@@ -257,7 +257,7 @@ impl Writer {
             closing: false,
             closed: false,
             asleep: false,
-            writing: false,
+            writing: None,
             took: Duration::ZERO,
         };
         if resume.same_segment {
@@ -382,6 +382,11 @@ impl Writer {
         self.usable().map(drop)
     }
 
+    /// How long the write that is under way has taken so far.
+    pub(super) fn busy_for(&self) -> Duration {
+        self.core.lock().writing.map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
     /// Whether somebody relies on the log.
     pub(super) fn is_open(&self) -> bool {
         self.core.lock().open
@@ -455,12 +460,12 @@ impl Writer {
         // not urgent need not wake it.
         let mut nap = true;
         while core.failed.is_none() {
-            if core.writing {
+            if core.writing.is_some() {
                 self.sleep(&mut core);
                 continue;
             }
             if let Some(chunk) = core.due_chunk(wait) {
-                core.writing = true;
+                core.writing = Some(Instant::now());
                 return Some(chunk);
             }
             if core.closed {
@@ -526,7 +531,7 @@ impl Writer {
             core.buffer = bytes;
         }
         core.took = took;
-        core.writing = false;
+        core.writing = None;
     }
 
     /// Nothing after this is durable, whatever the device says later.

@@ -7,25 +7,23 @@ use std::time::Duration;
 use futures::{Stream, StreamExt};
 use openraft::base::BoxStream;
 use openraft::errors::RPCError;
-use openraft::raft::StreamAppendResult;
+use openraft::raft::AppendResult;
 use parking_lot::Mutex;
 use proto::node::v1::AppendReply;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
-use super::{Client, append_result, failed, unreachable};
-use crate::acks::{Acks, Stamp};
+use super::{append_result, failed, unreachable};
 use crate::machine::StateMachine;
 use crate::observe::Growth;
 use crate::stage::{OnStage, Stage};
-use crate::types::{LeaderId, NodeId, Types};
+use crate::types::Types;
 
 /// The slowest link that entries of any size cross. One that is dead is noticed sooner, by its keepalive.
 const BYTES_PER_MS_MIN: usize = 64;
 
-pub(super) type Answers<S> =
-    BoxStream<'static, Result<StreamAppendResult<Types<S>>, RPCError<Types<S>>>>;
+pub(super) type Answers<S> = BoxStream<'static, Result<AppendResult<Types<S>>, RPCError<Types<S>>>>;
 
 /// How often a stream that waits is looked at.
 const PERIOD: Duration = Duration::from_millis(250);
@@ -35,8 +33,6 @@ const PERIOD: Duration = Duration::from_millis(250);
 pub(super) struct Unanswered {
     appends: Arc<Mutex<VecDeque<Append>>>,
     pushed: Arc<Notify>,
-    target: NodeId,
-    acks: Arc<Acks>,
     growth: Arc<Growth>,
     /// How long a reply may take once its append has arrived.
     patience: Duration,
@@ -45,22 +41,18 @@ pub(super) struct Unanswered {
 #[derive(Clone, Copy)]
 struct Append {
     sent: Instant,
-    stamp: Stamp,
     /// The index before its entries.
     after: u64,
     bytes: usize,
 }
 
 impl Unanswered {
-    pub fn new(client: &Client, patience: Duration) -> Self {
-        let (acks, growth) = (Arc::clone(&client.sender.acks), Arc::clone(&client.growth));
-        let (appends, pushed) = Default::default();
-        Self { appends, pushed, target: client.target, acks, growth, patience }
+    pub fn new(growth: Arc<Growth>, patience: Duration) -> Self {
+        Self { appends: Arc::default(), pushed: Arc::default(), growth, patience }
     }
 
-    pub fn push(&self, leader: LeaderId, after: u64, bytes: usize) {
-        let stamp = self.acks.stamp(leader);
-        self.appends.lock().push_back(Append { sent: Instant::now(), stamp, after, bytes });
+    pub fn push(&self, after: u64, bytes: usize) {
+        self.appends.lock().push_back(Append { sent: Instant::now(), after, bytes });
         self.pushed.notify_waiters();
     }
 
@@ -69,10 +61,8 @@ impl Unanswered {
     }
 
     /// The oldest has got its reply.
-    fn pop(&self, reply: &AppendReply) {
-        if let Some(append) = self.appends.lock().pop_front() {
-            self.acks.note(self.target, append.stamp, reply);
-        }
+    fn pop(&self) {
+        self.appends.lock().pop_front();
     }
 
     /// Returns why the next reply is waited for no longer.
@@ -120,12 +110,12 @@ pub(super) fn answers<S: StateMachine>(
                 reply = replies.next() => reply?.map_err(|status| failed::<S>(&status)),
                 reason = unanswered.give_up() => Err(unreachable::<S>(&reason)),
             };
-            // With all replies in, openraft may have made its next plan, which an error would cancel.
+            // With all replies in nothing is lost, and the next stream need not wait.
             // A stream that was never answered has to fail, or the next would follow without a pause.
             if reply.is_err() && !is_first && unanswered.is_empty() {
                 return None;
             }
-            let result = reply.inspect(|reply| unanswered.pop(reply)).and_then(append_result::<S>);
+            let result = reply.inspect(|_| unanswered.pop()).and_then(append_result::<S>);
             let has_matched = matches!(result, Ok(Ok(_)));
             if is_first && has_matched {
                 on_stage(Stage::LogTakenUp, opened.elapsed());
@@ -145,9 +135,8 @@ mod tests {
 
     /// Which answers are no errors, if a stream breaks after so many appends and replies.
     async fn broken_after(sent: u64, answered: usize) -> Vec<bool> {
-        let (appends, pushed, acks, growth) = Default::default();
-        let unanswered = Unanswered { appends, pushed, target: 2, acks, growth, patience: PERIOD };
-        (0..sent).for_each(|after| unanswered.push(LeaderId { term: 1, node_id: 1 }, after, 0));
+        let unanswered = Unanswered::new(Arc::default(), PERIOD);
+        (0..sent).for_each(|after| unanswered.push(after, 0));
         let matched = AppendReply { outcome: Some(Outcome::Matched(Matched::default())) };
         let mut replies = vec![Ok(matched); answered];
         replies.push(Err(Status::unavailable("cut")));

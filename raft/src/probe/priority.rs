@@ -50,7 +50,7 @@ impl<S: StateMachine> Consensus<S> {
         };
         let silence = self.leader_silence().unwrap_or_else(|| self.inner().opened.elapsed());
         let lease = self.options().lease();
-        self.raft().runtime_config().elect(silence >= leases * lease);
+        self.0.allow_elections(silence >= leases * lease).await;
         if leases == 0 && self.is_leader_gone() {
             tokio::time::sleep((lease + LEASE_MARGIN).saturating_sub(silence)).await;
             if self.is_leader_gone() {

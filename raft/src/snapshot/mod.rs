@@ -31,7 +31,7 @@ use parking_lot::Mutex;
 
 use crate::machine::Checkpointer;
 use crate::record::Applied;
-use crate::types::{SnapshotMeta, StoredMembership};
+use crate::types::{LeaderId, Membership, SnapshotMeta, StoredMembership};
 use incoming::Incoming;
 
 pub(crate) use manifest::Manifest;
@@ -41,6 +41,9 @@ const DATA: &str = "data";
 const STALE_BYTES_MIN: u64 = 16 << 20;
 /// Between two attempts that find no room.
 const PAUSE: Duration = Duration::from_millis(250);
+
+/// One as openraft knows it.
+pub(crate) type Snapshot = openraft::Snapshot<LeaderId, Membership, SnapshotDir>;
 
 /// A snapshot on this node's disk. While a clone lives, its files stay.
 #[derive(Debug, Clone)]

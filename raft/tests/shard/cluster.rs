@@ -1,5 +1,6 @@
 //! Clusters over real connections: what is acknowledged stays, whoever leads.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::support::{CLUSTER, Disk, TestNode, eventually, leader, three};
@@ -62,6 +63,21 @@ async fn a_killed_leader_is_replaced_in_time() {
     back.consensus.wait_recovered(Duration::from_secs(10)).await.expect("recovers");
     eventually("the restarted node", || back.items().len() == 101).await;
     assert_eq!(back.items(), nodes[0].items());
+}
+
+/// The log has 64 MiB in memory, and some more are on their way to the state machine.
+#[tokio::test]
+async fn what_is_committed_waits_on_disk_for_a_state_machine_that_hangs() {
+    let nodes = three(Options::default()).await;
+    let leader = &nodes[leader(&nodes).await];
+    leader.list.lock().apply_takes = Duration::from_secs(600);
+    let megabyte: Arc<[u8]> = vec![b'x'; 1 << 20].into();
+    for index in (leader.consensus.status().last_log + 1..).take(128) {
+        tokio::spawn(leader.consensus.write(Bytes::from_owner(Arc::clone(&megabyte))));
+        eventually("a commit", || leader.consensus.status().committed >= index).await;
+    }
+    let held = Arc::strong_count(&megabyte);
+    assert!(held < 110, "{held} of them are in memory");
 }
 
 /// Applying takes twice as long as followers keep faith with a silent leader.

@@ -1,5 +1,6 @@
 //! Members come and go while writes continue; what would break the shard is refused.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::support::proxy::Proxy;
@@ -174,4 +175,20 @@ async fn a_learner_votes_when_it_has_applied_the_log_and_not_when_it_has_receive
     eventually("the log", || !slow.items().is_empty()).await;
     at.consensus.promote(id, false).await.expect("promoted");
     assert_eq!(slow.items().len(), WRITES);
+}
+
+#[tokio::test]
+async fn a_voter_whose_disk_hangs_is_not_counted_on() {
+    let nodes = three(Options::default()).await;
+    let position = leader(&nodes).await;
+    let [leader, hanging, sound] = [0, 1, 2].map(|next| &nodes[(position + next) % 3]);
+    leader.write("before").await.expect("written");
+    eventually("the write", || hanging.items().len() == 1).await;
+    hanging.disk_hangs.store(true, Ordering::Relaxed);
+    leader.write("meanwhile").await.expect("written");
+    eventually("its silence", || leader.consensus.status().silent_ms[&hanging.id()] > 500).await;
+    let removed = leader.consensus.remove(sound.id(), false).await;
+    assert!(matches!(removed, Err(MembershipError::NoQuorum { .. })), "{removed:?}");
+    hanging.disk_hangs.store(false, Ordering::Relaxed);
+    assert_eq!(leader.consensus.remove(sound.id(), false).await, Ok(()));
 }

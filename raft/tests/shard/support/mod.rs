@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -41,6 +42,8 @@ pub struct TestNode {
     /// Why it must not go on.
     #[allow(dead_code, reason = "only `raft/src/tests.rs` brings one about")]
     pub fault: Arc<Mutex<Option<String>>>,
+    /// No sync of its log ends while this is set.
+    pub disk_hangs: Arc<AtomicBool>,
     wal: Wal,
     runtime: Option<Runtime>,
 }
@@ -84,7 +87,8 @@ impl Disk {
         let runtime = raft::runtime(1).expect("starts");
         let peers = Peers::new(runtime.handle().clone(), PeerOptions::default());
         let service = ConsensusService::default();
-        let options_of_log = WalOptions { on_fatal: Arc::new(|_| ()), ..WalOptions::default() };
+        let disk_hangs = Arc::default();
+        let options_of_log = log_options(Arc::clone(&disk_hangs));
         let wal = open_log(&self.dir.path().join("log"), &options_of_log).await;
         let fault = Arc::<Mutex<Option<String>>>::default();
         let heard = Arc::clone(&fault);
@@ -113,7 +117,7 @@ impl Disk {
         let address = self.address;
         runtime.spawn(async move { server.serve(address).await.expect("serves") });
         let (disk, runtime) = (Arc::new(self), Some(runtime));
-        TestNode { disk, consensus, list, fault, wal, runtime }
+        TestNode { disk, consensus, list, fault, disk_hangs, wal, runtime }
     }
 }
 
@@ -140,6 +144,15 @@ impl TestNode {
     pub async fn write(&self, text: &str) -> Result<Option<usize>, WriteError> {
         self.consensus.write(Bytes::copy_from_slice(text.as_bytes())).await
     }
+}
+
+fn log_options(disk_hangs: Arc<AtomicBool>) -> WalOptions {
+    let on_sync = Arc::new(move |_| {
+        while disk_hangs.load(Ordering::Relaxed) {
+            std::thread::sleep(Duration::from_millis(5));
+        }
+    });
+    WalOptions { on_fatal: Arc::new(|_| ()), on_sync, ..WalOptions::default() }
 }
 
 /// The threads of a node that was dropped may hold its log for a moment.
@@ -198,6 +211,7 @@ impl Drop for TestNode {
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
         }
+        self.disk_hangs.store(false, Ordering::Relaxed);
         self.wal.close();
     }
 }
