@@ -460,10 +460,15 @@ impl<S: StateMachine> Consensus<S> {
         self.0.sender.cluster
     }
 
+    /// From now on it is no fault if consensus ends, as it does when its log is closed.
+    pub fn expect_end(&self) {
+        self.0.is_stopping.store(true, Ordering::Release);
+    }
+
     /// Ends consensus and waits until the state machine is closed. Leadership should have been
     /// handed over before.
     pub async fn shutdown(&self) {
-        self.0.is_stopping.store(true, Ordering::Release);
+        self.expect_end();
         self.probes().leads.lock().remove(&self.shard());
         let _ = self.0.raft.shutdown().await;
         self.0.snapshots.close();

@@ -429,16 +429,10 @@ impl Parts {
     pub async fn close(&self, replica: &Replica) {
         let host = self.host.lock().take();
         if let Some(host) = host {
-            host.stop().await;
+            host.stop_with_node().await;
         }
         self.service.unregister(ShardId::SYSTEM);
-        let ended = tokio::time::timeout(CLOSE_MAX, replica.consensus.shutdown());
-        // Consensus waits for the log, and one that waits for room gives up only when it is closed.
-        let _ = futures::join!(ended, async {
-            if replica.wal.awaits_room() {
-                replica.wal.close();
-            }
-        });
+        let _ = tokio::time::timeout(CLOSE_MAX, replica.consensus.shutdown()).await;
         replica.wal.close();
     }
 }

@@ -278,13 +278,24 @@ fn a_leader_whose_log_gets_no_file_keeps_nobody_from_deleting() {
 
 #[test]
 fn a_member_whose_log_gets_no_file_can_be_stopped() {
-    let Some(mut machines) = short_of_room() else { return };
+    short_of_room().into_iter().for_each(stop_without_log);
+}
+
+#[test]
+fn so_can_one_with_shards() {
+    let Some(machines) = short_of_room() else { return };
+    machines.cluster.nodes[0].expect(&["split", "--shards", "2"], 0, &[]);
+    stop_without_log(machines);
+}
+
+fn stop_without_log(mut machines: Machines) {
     let (nodes, cluster) = (machines.by_role(), &mut machines.cluster);
     while_all_is_taken(&machines.disks[nodes[0]], u64::MAX, || {
         fill_log(&cluster.nodes[nodes[0]]);
         cluster.wait_for("a deletion", |c| !c.nodes[nodes[1]].ask(&["DEL", "k"]).is_error());
-        let full = &mut cluster.nodes[nodes[0]];
+        let (full, begun) = (&mut cluster.nodes[nodes[0]], Instant::now());
         assert_eq!(full.stop(), Some(0), "{}", full.log());
+        assert!(begun.elapsed() < Duration::from_secs(10), "it has waited for its consensus");
     });
 }
 

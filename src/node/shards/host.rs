@@ -115,8 +115,19 @@ impl Host {
         }
     }
 
+    /// The same as [`stop`](Self::stop), when the system shard is to end next.
+    pub async fn stop_with_node(&self) {
+        self.is_stopping.send_replace(true);
+        // Consensus waits for the log, and one that waits for room gives up only when it is closed.
+        if self.shards.system.wal.awaits_room() {
+            self.shards.replicas().iter().for_each(|it| it.consensus.expect_end());
+            self.shards.system.wal.close();
+        }
+        self.stop().await;
+    }
+
     /// Ends the part of all of them in their shards.
-    pub async fn stop(&self) {
+    async fn stop(&self) {
         self.is_stopping.send_replace(true);
         let task = self.task.lock().take();
         if let Some(task) = task {
@@ -215,6 +226,8 @@ impl Host {
             Err(error) if error.kind() == ErrorKind::StorageFull => {
                 tracing::warn!(first = shard.first_slot(), %error, "a new replica waits for room")
             }
+            // The log may be closed. Any other reason is met again at the next start.
+            Err(_) if *self.is_stopping.borrow() => {}
             opened => opened.unwrap_or_else(|fault| fatal(&fault)),
         }
     }
