@@ -85,6 +85,11 @@ impl Status {
         self.voter_sets.len() > 1
     }
 
+    /// Whether the entry that the members come from is applied here. Until it is committed, the next leader may undo it.
+    pub fn are_members_applied(&self) -> bool {
+        self.applied >= self.membership_index
+    }
+
     /// Where the leader is reached, if known.
     pub fn leader_node(&self) -> Option<&Node> {
         self.members.get(&self.leader?)

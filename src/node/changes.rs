@@ -33,7 +33,7 @@ pub(super) async fn run_at_leader(server: &Arc<Server>, action: Action) -> Resul
             true => run_here(server, &action).await,
             false => ask_leader(&replica, &action).await,
         };
-        match (ran, concerned_if_done(&action, &replica.consensus.status())) {
+        match (ran, concerned_if_applied(&action, &replica.consensus.status())) {
             (Err(it), _) if it.code == Code::NotLeader && crate::clock::now() < deadline => {
                 moved = true;
             }
@@ -201,8 +201,12 @@ async fn already(replica: &Replica, action: &Action) -> Option<NodeId> {
     let consensus = &replica.consensus;
     concerned_if_done(action, &consensus.status())?;
     consensus.read_index().await.ok()?;
-    let status = consensus.status();
-    concerned_if_done(action, &status).filter(|_| status.applied >= status.membership_index)
+    concerned_if_applied(action, &consensus.status())
+}
+
+/// Whom an action concerns, if it is done and no leader can undo that.
+fn concerned_if_applied(action: &Action, status: &Status) -> Option<NodeId> {
+    concerned_if_done(action, status).filter(|_| status.are_members_applied())
 }
 
 /// Whom an action concerns, if the members are as it wants them.

@@ -215,7 +215,7 @@ pub(super) async fn become_voter(server: Arc<Server>) {
         let status = replica.consensus.status();
         // Whatever the refusal, it asks again. Success is noted at once, or it would undo a demotion that follows.
         if !replica.is_joining()
-            || status.voters.contains(&me)
+            || (status.voters.contains(&me) && status.are_members_applied())
             || ask_leader(&replica, &Action::Promote { id: me, force: false }).await.is_ok()
         {
             replica.joined();

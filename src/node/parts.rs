@@ -451,8 +451,7 @@ fn founder(config: &Config) -> Identity {
 
 /// Drops something when the log is applied up to where this node became a member, or consensus has ended.
 async fn hold_until_joined(_held: impl Send, mut status: watch::Receiver<Status>) {
-    let has_joined =
-        |it: &Status| it.members.contains_key(&it.node) && it.applied >= it.membership_index;
+    let has_joined = |it: &Status| it.members.contains_key(&it.node) && it.are_members_applied();
     let _ = status.wait_for(has_joined).await;
 }
 

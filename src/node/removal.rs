@@ -50,7 +50,7 @@ async fn was_removed(replica: &Replica) -> bool {
 
 /// Whether the entry that removes this node has come to it.
 fn knows_of_it(own: &Status) -> bool {
-    let is_committed = own.applied >= own.membership_index;
+    let is_committed = own.are_members_applied();
     is_committed && !own.members.is_empty() && !own.members.contains_key(&own.node)
 }
 

@@ -77,8 +77,7 @@ pub fn is_newborn(status: &Status) -> bool {
 
 /// The row of a shard with data, by a status of its leader; none at others, and while its members change.
 pub fn row_of(status: &Status, store: &Store, bytes: Option<u64>) -> Option<Row> {
-    let is_steady =
-        status.is_leader() && !status.is_joint() && status.applied >= status.membership_index;
+    let is_steady = status.is_leader() && !status.is_joint() && status.are_members_applied();
     is_steady.then(|| Row {
         version: status.applied,
         end: store.slots().end,
