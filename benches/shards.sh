@@ -70,6 +70,8 @@ row_shards-idle() {
   timeout 90 redis-cli -p "$port" -r -1 del $(seq 1000) >/dev/null || true
   sleep 90
   print_row 'the same after 90 s of entries for all, MiB' "$(memory)" – – –
+  sleep 50
+  print_row 'and when they have been idle as long as at first, MiB' "$(memory)" "${one[1]}" – '+ 95 (100 MB)'
 }
 
 # N: whether the node of that number leads the shard of slot 0

@@ -130,6 +130,9 @@ fn idle_shards_close_their_files_and_no_client_notices() {
         play(&mut cluster.nodes[1].client().unwrap(), script);
     };
     when_closed(&cluster, "MSET a 1 b 2 c 3 d 4 → OK");
+    let large = format!("SET e {} → OK \n DEL e → 1 \n EXISTS e → 0", "v".repeat(50_000));
+    play(&mut cluster.nodes[1].client().unwrap(), &large);
+    cluster.wait_for("logs to leave", |it| it.nodes[1].number("log_bytes_in_memory") < 50_000);
     cluster.nodes[1].kill();
     cluster.nodes[1].restart();
     when_closed(&cluster, "MGET a b → 1 2 \n KEYS c → c");

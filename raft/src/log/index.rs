@@ -236,6 +236,12 @@ impl Index {
         }
     }
 
+    /// Drops all from memory that are durable, and the room for them.
+    pub(super) fn uncache(&mut self, durable: Position) {
+        self.evict(0, durable);
+        self.cache.entries.shrink_to_fit();
+    }
+
     fn count(&mut self, place: Place) {
         *self.live.entry(place.segment).or_default() += u64::from(place.length);
     }

@@ -235,6 +235,12 @@ impl Wal {
         Ok(())
     }
 
+    /// Frees the memory of a shard's durable entries. Who asks for them reads the files.
+    pub fn uncache(&self, id: ShardId) {
+        let shard = self.0.shards.lock().get(&id.0).cloned();
+        shard.into_iter().for_each(|shard| shard.uncache(self.writer()));
+    }
+
     /// Counters.
     pub fn stats(&self) -> WalStats {
         let cache_bytes = self.0.shards.lock().values().map(|shard| shard.cache_bytes()).sum();

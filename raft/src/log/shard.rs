@@ -161,6 +161,10 @@ impl Shard {
         self.index.read().flushed(durable)
     }
 
+    pub(super) fn uncache(&self, writer: &Writer) {
+        self.index.write().uncache(writer.progress.borrow().durable);
+    }
+
     pub(super) fn cache_bytes(&self) -> usize {
         self.index.read().cache_bytes()
     }
