@@ -238,7 +238,7 @@ fn a_compaction_that_loses_its_room_is_tried_again() {
 
 /// Has the log of a node need another file. Requests that add nothing are taken on any disk, and the last one waits.
 fn fill_log(node: &Node) {
-    let (mut client, key) = (node.client().unwrap(), vec![b'k'; 50_000]);
+    let (mut client, key) = (node.client().unwrap(), b"{b}".repeat(17_000));
     let (begun, said) = (Instant::now(), node.log().len());
     while !node.log()[said..].contains("the log waits for room") {
         assert!(begun.elapsed() < Duration::from_secs(40), "the log has room");
@@ -278,22 +278,26 @@ fn a_leader_whose_log_gets_no_file_keeps_nobody_from_deleting() {
 
 #[test]
 fn a_member_whose_log_gets_no_file_can_be_stopped() {
-    short_of_room().into_iter().for_each(stop_without_log);
+    let Some(machines) = short_of_room() else { return };
+    stop_without_log(machines.by_role()[0], machines);
 }
 
 #[test]
-fn so_can_one_with_shards() {
+fn a_leader_of_a_shard_whose_log_gets_no_file_can_be_stopped() {
     let Some(machines) = short_of_room() else { return };
     machines.cluster.nodes[0].expect(&["split", "--shards", "2"], 0, &[]);
-    stop_without_log(machines);
+    // A follower would refuse the entries that are to fill its log.
+    let leads = |node: &Node| node.metric("talus_shard_leads{shard=\"0\"}") == Some(1.0);
+    machines.cluster.wait_for("a leader", |c| c.nodes.iter().any(leads));
+    stop_without_log(machines.cluster.nodes.iter().position(leads).unwrap(), machines);
 }
 
-fn stop_without_log(mut machines: Machines) {
-    let (nodes, cluster) = (machines.by_role(), &mut machines.cluster);
-    while_all_is_taken(&machines.disks[nodes[0]], u64::MAX, || {
-        fill_log(&cluster.nodes[nodes[0]]);
-        cluster.wait_for("a deletion", |c| !c.nodes[nodes[1]].ask(&["DEL", "k"]).is_error());
-        let (full, begun) = (&mut cluster.nodes[nodes[0]], Instant::now());
+fn stop_without_log(leader: usize, mut machines: Machines) {
+    let (other, cluster) = ((leader + 1) % 3, &mut machines.cluster);
+    while_all_is_taken(&machines.disks[leader], u64::MAX, || {
+        fill_log(&cluster.nodes[leader]);
+        cluster.wait_for("a deletion", |c| !c.nodes[other].ask(&["DEL", "b"]).is_error());
+        let (full, begun) = (&mut cluster.nodes[leader], Instant::now());
         assert_eq!(full.stop(), Some(0), "{}", full.log());
         assert!(begun.elapsed() < Duration::from_secs(10), "it has waited for its consensus");
     });
