@@ -222,7 +222,7 @@ async fn local_reads<S: StateMachine>(inner: Weak<Inner<S>>, on_fault: OnFault) 
     match inner.metrics().running_state {
         // If it waits for room, it ends only by an error, when its log is closed.
         Err(_) if inner.is_stopping.load(Ordering::Acquire) => {}
-        // Even "stopped": so it ends when its task that applies has died.
+        // That includes "stopped", which openraft reports when its task that applies has died.
         Err(fatal) => on_fault(&format!("consensus failed: {fatal}")),
         // Whoever comes to an end says so before.
         Ok(()) => on_fault("consensus panicked"),
