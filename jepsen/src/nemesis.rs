@@ -81,7 +81,7 @@ fn means(fault: &str) -> Option<Means> {
         "move" | "client-cut" => Some(Means::Namespaces),
         "client-reset" => Some(Means::Resets),
         "cpu" => Some(Means::Shares),
-        "fsync-error" | "slow-fsync" => Some(Means::Traces),
+        "fsync-error" | "slow-fsync" | "disk-hang" => Some(Means::Traces),
         "delay" => Some(Means::Queues),
         _ => None,
     }

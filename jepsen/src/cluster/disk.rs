@@ -31,7 +31,7 @@ const CUT: &str = r#"
 
 /// What this machine lacks to have file systems of their own.
 pub fn lacks() -> Vec<String> {
-    let programs = ["mkfs.ext4", "mount", "umount", "perl"].into_iter();
+    let programs = ["mkfs.ext4", "mount", "umount", "fsfreeze", "perl"].into_iter();
     let programs = programs.filter(|program| !tool::has(program));
     let mut lacks: Vec<String> = programs.map(|program| format!("the program {program}")).collect();
     if !Path::new("/dev/loop-control").exists() {
@@ -101,6 +101,14 @@ impl Store {
         self.mount()
     }
 
+    /// Has every write wait. Not even kill -9 ends a process that does.
+    pub fn freeze(&self) -> Result<Frozen<'_>, Problem> {
+        let Self::Ext4 { mount, .. } = self else {
+            return Err(Problem::new("freeze", "the node has no file system of its own"));
+        };
+        tool::insist(tool::command("fsfreeze").arg("--freeze").arg(mount)).map(|_| Frozen(mount))
+    }
+
     /// Takes all the space that is left. Returns how many bytes that was.
     pub fn fill(&self) -> Result<u64, Problem> {
         if !self.has_power() {
@@ -139,6 +147,17 @@ impl Store {
     /// Bytes that are free.
     pub fn free_bytes(&self) -> u64 {
         statvfs(self.path()).map_or(0, |stat| stat.f_bavail * stat.f_frsize)
+    }
+}
+
+/// A file system that thaws when this is dropped.
+#[derive(Debug)]
+pub struct Frozen<'s>(&'s Path);
+
+impl Drop for Frozen<'_> {
+    fn drop(&mut self) {
+        // The guard tries again.
+        let _ = tool::command("fsfreeze").arg("--unfreeze").arg(self.0).output();
     }
 }
 

@@ -40,6 +40,9 @@ const REMOVE: &str = r#"
         done
         [ -n "$found" ]
     }
+    for each in /run/talus-jepsen/$1/*; do
+        mountpoint -q "$each" && fsfreeze --unfreeze "$each" 2>/dev/null
+    done
     for try in 1 2 3 4 5 6 7 8 9 10; do kill_all "$1" || break; sleep 0.1; done
     for each in /run/talus-jepsen/$1/*; do
         [ -d "$each" ] || { rm -f "$each"; continue; }

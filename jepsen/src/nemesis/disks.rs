@@ -18,6 +18,8 @@ use crate::wait::retry_for;
 
 /// How long a node may take to say that its log is damaged.
 const REFUSE_MAX: Duration = Duration::from_secs(10);
+/// Longer than any fault lasts. An fsync that is held back ends with its fault.
+pub(super) const HANG_MS: u64 = 600_000;
 
 pub(super) fn power<'a>(cluster: &'a Cluster, who: &Who) -> Installed<'a> {
     let nodes = resolve(cluster, who)?;

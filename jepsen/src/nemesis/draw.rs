@@ -127,6 +127,7 @@ impl Scope {
             "slow-fsync" => {
                 Fault::SlowFsync { who: self.who(rng), ms: pick(&[20, 100, 300, 1000], rng) }
             }
+            "disk-hang" => Fault::DiskHang(self.who(rng)),
             "disk-full" => Fault::DiskFull(self.who(rng)),
             "torn-tail" => self.torn_tail(rng),
             "wipe" => Fault::Wipe(self.losers(rng)),

@@ -124,6 +124,7 @@ pub fn install<'a>(fault: &'a Fault, cluster: &'a Cluster) -> Installed<'a> {
         Fault::Power(who) => disks::power(cluster, who),
         Fault::FsyncError(who) => disks::fsync_error(cluster, who),
         Fault::SlowFsync { who, ms } => disks::slow_fsync(cluster, who, *ms),
+        Fault::DiskHang(who) => disks::slow_fsync(cluster, who, disks::HANG_MS),
         Fault::DiskFull(who) => disks::full(cluster, who),
         Fault::TornTail { who, damage, seed } => disks::torn_tail(cluster, who, *damage, *seed),
         Fault::Wipe(who) => disks::wipe(cluster, who),

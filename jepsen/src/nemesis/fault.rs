@@ -223,6 +223,8 @@ pub enum Fault {
         /// How much longer.
         ms: u64,
     },
+    /// No fsync ends.
+    DiskHang(Who),
     /// There is no space left.
     DiskFull(Who),
     /// They are killed and their logs are damaged.
@@ -311,7 +313,7 @@ pub enum Fault {
 }
 
 /// All faults: names as events and command lines have them, and what each does, for people.
-pub const KINDS: [(&str, &str); 35] = [
+pub const KINDS: [(&str, &str); 36] = [
     ("partition", "cuts links between nodes, both ways or one, for good or on and off"),
     ("kill", "kills processes (-9) and starts them again"),
     ("failover", "kills the leader (-9), and nothing else"),
@@ -353,6 +355,7 @@ pub const KINDS: [(&str, &str); 35] = [
     ("shard-move", "moves one replica of a shard after the other to another node"),
     ("balance", "has the cluster move replicas until the nodes have about as much"),
     ("handover", "lets one node after the other give away all shards that it leads"),
+    ("disk-hang", "lets no fsync end"),
 ];
 
 /// Only their names.
@@ -384,6 +387,7 @@ impl Fault {
             Self::Power(_) => "power",
             Self::FsyncError(_) => "fsync-error",
             Self::SlowFsync { .. } => "slow-fsync",
+            Self::DiskHang(_) => "disk-hang",
             Self::DiskFull(_) => "disk-full",
             Self::TornTail { .. } => "torn-tail",
             Self::Wipe(_) => "wipe",
@@ -428,6 +432,7 @@ impl Fault {
             | Self::Power(who)
             | Self::FsyncError(who)
             | Self::SlowFsync { who, .. }
+            | Self::DiskHang(who)
             | Self::DiskFull(who)
             | Self::Wipe(who)
             | Self::ClientCut { who, .. }

@@ -183,6 +183,8 @@ const UNSPLIT: &[Job] = &[
     job("set", &["replace", "kill"], 5, 60),
     job("append", &["partition", "kill", "member"], 5, 60).with(Tls::Certificate),
     job("set", &["snapshot", "move", "loss"], 3, 60).with(Tls::Secret),
+    live("append", &["disk-hang"], 3, 60),
+    job("lease", &["disk-hang", "partition"], 3, 60),
 ];
 
 /// The part of the full suite that has shards: each workload that can be, while they change.
@@ -221,6 +223,7 @@ pub const SHARDS: &[Job] = &[
     live("append", &["split", "balance", "pause"], 5, 60).sharded(),
     live("append", &["crawl"], 5, 30).sharded(),
     live("register", &["term", "handover"], 5, 45).sharded().with(Tls::Certificate),
+    live("append", &["split", "shard-move", "disk-hang"], 5, 60).sharded(),
     // These begin as one shard.
     job("append", &["split", "balance", "partition", "kill"], 5, 90),
     job("set", &["split", "power"], 3, 45),
