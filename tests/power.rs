@@ -13,6 +13,8 @@ mod load;
 mod missing;
 #[path = "cluster/mod.rs"]
 mod processes;
+#[path = "power/stall.rs"]
+mod stall;
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};

@@ -101,7 +101,7 @@ pub(crate) struct Inner<S: StateMachine> {
     on_stage: OnStage,
     on_fault: OnFault,
     pub rest: Rest,
-    log: Arc<dyn Flushed>,
+    pub log: Arc<dyn Flushed>,
     tasks: Tasks,
 }
 
@@ -511,10 +511,11 @@ impl<S: StateMachine> Consensus<S> {
         self.0.heard_ms.store(now + 1, Ordering::Relaxed);
     }
 
-    /// Whether a message is meant for this shard on this node of this cluster, and from and for the
+    /// Whether a message is meant for this shard on this node of this cluster, which takes part, and from and for the
     /// processes that have greeted each other.
     pub(crate) fn check_route(&self, route: &Route) -> Result<(), String> {
         self.0.sender.expects(route)?;
+        self.probes().check_taking_part().map_err(|why| why.to_string())?;
         self.0.sender.speakers.check(route)
     }
 

@@ -37,6 +37,9 @@ pub enum Lost {
     /// It takes no entries until there is room.
     #[error("the disk of this node is full")]
     DiskFull,
+    /// It takes no part until a write of its log has ended.
+    #[error("the disk of this node finishes no write")]
+    DiskStalled,
 }
 
 /// Contact with the rest of the shard.
@@ -52,6 +55,7 @@ impl<S: StateMachine> Consensus<S> {
         if self.is_out_of_room() {
             return Err(Lost::DiskFull);
         }
+        self.probes().check_taking_part()?;
         judge(&status, self.leader_silence(), arriving, patience)
     }
 }

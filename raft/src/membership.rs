@@ -391,7 +391,6 @@ impl<S: StateMachine> Inner<S> {
         if !metrics.state.is_leader() {
             return;
         }
-        let _resignation = Arc::clone(&self.rest.resignations);
         self.stir();
         let leader_id = metrics.vote.leader_id;
         let last = metrics.last_log_index.map(|index| LogId { leader_id, index });

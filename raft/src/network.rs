@@ -182,6 +182,7 @@ impl Client {
         &mut self,
         limit: Duration,
     ) -> Result<wire::Route, RPCError<Types<S>>> {
+        self.sender.probes.check_taking_part().map_err(|why| unreachable::<S>(&why))?;
         if let Some(route) = self.sender.route(self.target) {
             return Ok(route);
         }
@@ -255,7 +256,7 @@ impl Client {
         let (sent, speakers) = (unanswered.clone(), self.sender.speakers.clone());
         let meter = Meter(Arc::clone(&self.on_stage));
         let recency = Arc::clone(&self.sender.recency);
-        let requests = read_ahead(input).map(move |request| {
+        let requests = read_ahead(input, Arc::clone(&self.sender.probes)).map(move |request| {
             let after = request.prev_log_id.map_or(0, |id| id.index);
             sent.push(after, request.entries.iter().map(entry_size).sum());
             // If another process speaks for the member since, the one at this stream has to know.
@@ -270,15 +271,17 @@ impl Client {
 }
 
 /// Takes each item from a task of its own. A connection that is full stops polling, perhaps amid a read of the log; and a
-/// purge would wait for that read, with all of consensus behind it.
+/// purge would wait for that read, with all of consensus behind it. None passes while this node is withdrawn.
 fn read_ahead<T: Send + 'static>(
     mut items: impl Stream<Item = T> + Send + Unpin + 'static,
+    probes: Arc<Probes>,
 ) -> ReceiverStream<T> {
     let (sender, receiver) = mpsc::channel(1);
     tokio::spawn(async move {
         while let Ok(room) = sender.reserve().await
             && let Some(item) = items.next().await
         {
+            probes.await_taking_part().await;
             room.send(item);
         }
     });

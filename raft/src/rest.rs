@@ -6,7 +6,6 @@
 //! Invariants
 //! * The safety of consensus depends on none of it: to rest is to be slow.
 //! * A leader that finds no majority of its voters present names the shard no more, and resigns if none answers it.
-//! * Nor does one that resigns: its status changes only when its log has taken that down, which a full disk may never do.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
@@ -41,8 +40,6 @@ pub(crate) struct Rest {
     applied: AtomicU64,
     /// Of [`Probes::awake`], unless it rests.
     awake: Mutex<Option<Arc<()>>>,
-    /// Shared with each resignation that is under way.
-    pub resignations: Arc<()>,
 }
 
 impl Rest {
@@ -127,7 +124,6 @@ impl<S: StateMachine> Consensus<S> {
         let (probes, shard) = (self.probes(), self.shard());
         let (leads, leader, is_backed) =
             self.glance(|it| (it.is_leader(), it.leader, it.is_leader() && self.is_backed(it)));
-        let is_backed = is_backed && Arc::strong_count(&self.0.rest.resignations) == 1;
         match is_backed {
             true => probes.leads.lock().insert(shard),
             false => probes.leads.lock().remove(&shard),

@@ -44,6 +44,8 @@ pub trait Flushed: Send + Sync {
     fn has_room(&self, bytes: u64) -> Option<BoxFuture<'_, io::Result<()>>>;
     /// See [`crate::log::Flushed::stall`].
     fn stall(&self, limit: Duration) -> Option<BoxFuture<'_, io::Result<()>>>;
+    /// See [`crate::log::Flushed::overdue`].
+    fn overdue(&self) -> Duration;
 }
 
 impl Flushed for crate::log::Flushed {
@@ -62,6 +64,10 @@ impl Flushed for crate::log::Flushed {
 
     fn stall(&self, limit: Duration) -> Option<BoxFuture<'_, io::Result<()>>> {
         self.stall(limit).map(|stall| Box::pin(async move { Ok(stall.await?) }) as _)
+    }
+
+    fn overdue(&self) -> Duration {
+        self.overdue()
     }
 }
 

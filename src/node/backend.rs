@@ -67,6 +67,8 @@ pub(super) struct Report {
     pub(super) drained: bool,
     /// Whether its data is still on its way to it, in however few entries.
     pub(super) is_syncing: bool,
+    /// Whether it takes no part, because its disk is stalled.
+    pub(super) is_withdrawn: bool,
     /// Members of which it has refused a process that lives.
     pub(super) doubles: Vec<NodeId>,
     pub(super) digest: Option<String>,
@@ -104,6 +106,7 @@ pub(super) async fn report(server: &Arc<Server>, replica: &Arc<Replica>, digest_
         load: Some(load(server)),
         drained: replica.is_drained(),
         is_syncing: server.shards.load().is_syncing(),
+        is_withdrawn: replica.consensus.is_withdrawn(),
         doubles: replica.consensus.doubles(),
         ..Report::default()
     };
@@ -480,6 +483,7 @@ fn member_view(
                 State::Diverged
             }
             Some(_) if report.is_some_and(|report| report.barred.is_some()) => State::Refused,
+            Some(_) if report.is_some_and(|report| report.is_withdrawn) => State::Unreachable,
             Some(_) if report.is_some_and(|report| report.drained) => State::Drained,
             Some(lag) if lag > LAG_MAX || report.is_some_and(|it| it.is_syncing) => {
                 State::CatchingUp

@@ -20,7 +20,6 @@ use crate::config::value::Bytes;
 use crate::config::{Config, Disk};
 use crate::identity::RESERVE;
 use crate::server::Server;
-use crate::server::shards::Jobs;
 
 /// Between two looks at the disk.
 const PERIOD: Duration = Duration::from_millis(50);
@@ -34,7 +33,6 @@ pub(super) fn start(server: &Arc<Server>) {
     measure(server);
     tokio::spawn(compact(Arc::clone(server)));
     tokio::spawn(hand_over(Arc::clone(server)));
-    tokio::spawn(resign(Arc::clone(server)));
     let server = Arc::clone(server);
     tokio::spawn(async move {
         loop {
@@ -152,23 +150,6 @@ async fn hand_over(server: Arc<Server>) {
                 && let Err(error) = consensus.transfer_leader(Some(roomy)).await
             {
                 tracing::warn!(%error, "this node leads on, although its disk is full");
-            }
-        }
-    }
-}
-
-/// A leader whose log waits applies nothing, not even what deletes, and so cannot hand over either.
-async fn resign(server: Arc<Server>) {
-    let mut jobs = Jobs::default();
-    loop {
-        sleep(PAUSE).await;
-        let shards = server.shards.load_full();
-        if shards.system.wal.awaits_room() {
-            for it in shards.replicas() {
-                jobs.start(
-                    it.consensus.shard(),
-                    async move { it.consensus.resign_for_room().await },
-                );
             }
         }
     }

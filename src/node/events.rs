@@ -232,7 +232,11 @@ fn of_machine(consensus: &Consensus<Keyspace>) -> impl Iterator<Item = Trouble> 
         what: format!("the disk of node {node} is full (storage.disk_free_min)"),
         help: "make room on it".into(),
     });
-    clock.into_iter().chain(disk)
+    let stall = consensus.is_withdrawn().then(|| Trouble {
+        what: format!("the disk of node {node} finishes no write, so that node takes no part"),
+        help: "see whether it is full, frozen or broken".into(),
+    });
+    clock.into_iter().chain(disk).chain(stall)
 }
 
 /// Members that this node probes, and that have not answered lately or at all.

@@ -1,9 +1,12 @@
 //! Records that are written, and made durable, together.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::Result;
 use super::index::Position;
+
+/// A slow disk writes so much.
+const BYTES_PER_MS_MIN: usize = 16 << 10;
 
 /// Told when a record is durable, or never will be.
 pub(super) type Done = Box<dyn FnOnce(Result<()>) + Send>;
@@ -40,6 +43,11 @@ impl Chunk {
 
     pub(super) fn end(&self) -> Position {
         Position { segment: self.segment, offset: self.offset + self.bytes.len() as u64 }
+    }
+
+    /// When a slow disk that begins now has written it.
+    pub(super) fn deadline(&self) -> Instant {
+        Instant::now() + Duration::from_millis((self.bytes.len() / BYTES_PER_MS_MIN) as u64)
     }
 
     pub(super) fn wait(&mut self, waiter: Waiter) {

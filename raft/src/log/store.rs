@@ -277,11 +277,16 @@ impl Flushed {
         self.until(|durable| self.0.shard.is_flushed(index, durable)).await
     }
 
-    /// If entries wait for a write that has taken longer than `limit` already: waits for its end.
+    /// How much longer the write that is under way, for any shard, has taken than its size explains.
+    pub fn overdue(&self) -> Duration {
+        self.0.wal.writer().overdue()
+    }
+
+    /// If entries wait for a write that is overdue by more than `limit`: waits for its end.
     pub fn stall(&self, limit: Duration) -> Option<impl Future<Output = Result<()>>> {
         let (writer, last) = (self.0.wal.writer(), self.0.part_of(&..).next_back()?);
         let before = writer.progress.borrow().durable;
-        let is_stalled = !self.0.shard.is_flushed(last, before) && writer.busy_for() > limit;
+        let is_stalled = !self.0.shard.is_flushed(last, before) && writer.overdue() > limit;
         is_stalled.then(|| self.until(move |durable| durable != before))
     }
 

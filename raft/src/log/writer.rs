@@ -68,7 +68,7 @@ struct Core {
     closed: bool,
     /// The writer sleeps until it is woken.
     asleep: bool,
-    /// Since when somebody writes a chunk.
+    /// The [deadline](Chunk::deadline) of the chunk that somebody writes.
     writing: Option<Instant>,
     /// How long the last write and its sync took.
     took: Duration,
@@ -174,7 +174,7 @@ impl Core {
             return None;
         }
         let segment = segments.get(self.chunk.segment)?;
-        self.writing = Some(Instant::now());
+        self.writing = Some(self.chunk.deadline());
         Some((segment, self.take_chunk()))
     }
 
@@ -382,9 +382,9 @@ impl Writer {
         self.usable().map(drop)
     }
 
-    /// How long the write that is under way has taken so far.
-    pub(super) fn busy_for(&self) -> Duration {
-        self.core.lock().writing.map_or(Duration::ZERO, |since| since.elapsed())
+    /// How long ago the write that is under way should have ended.
+    pub(super) fn overdue(&self) -> Duration {
+        self.core.lock().writing.map_or(Duration::ZERO, |deadline| deadline.elapsed())
     }
 
     /// Whether somebody relies on the log.
@@ -465,7 +465,7 @@ impl Writer {
                 continue;
             }
             if let Some(chunk) = core.due_chunk(wait) {
-                core.writing = Some(Instant::now());
+                core.writing = Some(chunk.deadline());
                 return Some(chunk);
             }
             if core.closed {

@@ -1,6 +1,6 @@
 //! What members tell each other outside of the log, because it must be known without a leader: where they are
-//! (`addresses`), what time it is (`clocks`), how full their disks are (`room`), and who is to lead next
-//! (`priority`).
+//! (`addresses`), what time it is (`clocks`), whether their disks are full (`room`) or hang (`stall`), and who is to
+//! lead next (`priority`).
 //!
 //! Each asks the others twice a second, as a member of the system shard; all its shards go by that. Nothing of it is kept
 //! over a restart.
@@ -13,6 +13,7 @@ mod addresses;
 mod clocks;
 mod priority;
 mod room;
+mod stall;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -22,6 +23,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use proto::node::v1 as wire;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 
@@ -48,6 +50,7 @@ pub(crate) struct Probes {
     pub addresses: Addresses,
     clocks: Clocks,
     disk: Mutex<room::Disk>,
+    is_withdrawn: watch::Sender<bool>,
     priority: AtomicU32,
     samples: Mutex<BTreeMap<NodeId, Sample>>,
     /// The shards with data that this node leads, and those that each other one has told last.
@@ -74,12 +77,28 @@ struct Sample {
     clock_ms: u64,
     room: Room,
     spare_bytes: Option<u64>,
+    is_log_slow: bool,
     priority: u32,
     /// A later probe has failed, as it does at once where no process listens. Of one that hangs nothing is known.
     is_gone: bool,
 }
 
 impl Sample {
+    /// Of a reply that has just come.
+    fn of(reply: &wire::ProbeReply, asked: Instant) -> Self {
+        Self {
+            asked,
+            answered: Instant::now(),
+            start: reply.start,
+            clock_ms: reply.clock_ms,
+            room: Room::from_wire(reply.room),
+            spare_bytes: reply.spare_bytes,
+            is_log_slow: reply.is_log_slow,
+            priority: reply.priority.unwrap_or(priority::DEFAULT),
+            is_gone: false,
+        }
+    }
+
     fn is_present(&self) -> bool {
         !self.is_gone && self.answered.elapsed() < 2 * PERIOD
     }
@@ -91,6 +110,7 @@ impl Probes {
             addresses: Addresses::new(own),
             clocks: Clocks::new(clock),
             disk: Mutex::default(),
+            is_withdrawn: watch::Sender::new(false),
             priority: priority::DEFAULT.into(),
             samples: Mutex::default(),
             leads: Mutex::default(),
@@ -154,21 +174,16 @@ pub(crate) async fn probe(
     let asked = Instant::now();
     let reply = client.probe(wire::ProbeRequest { route, rpc }).await;
     let reply = reply.inspect_err(|status| tell_refusal(address, status))?.into_inner();
-    let (answered, room) = (Instant::now(), Room::from_wire(reply.room));
+    let sample = Sample::of(&reply, asked);
     if speakers.greeted(id) != Some(reply.start) {
         greet(sender, client, id).await?;
     }
     if reply.start != speakers.last(id) {
         return Err(Status::unavailable("another process has greeted meanwhile"));
     }
-    let priority = reply.priority.unwrap_or(priority::DEFAULT);
-    let (id, start, clock_ms) = (node_of(id), reply.start, reply.clock_ms);
+    let id = node_of(id);
     probes.led_by.lock().insert(id, reply.leads.clone());
-    let (spare_bytes, is_gone) = (reply.spare_bytes, false);
-    probes.note(
-        id,
-        Sample { asked, answered, start, clock_ms, room, spare_bytes, priority, is_gone },
-    );
+    probes.note(id, sample);
     probes.addresses.learn(node_of(sender.node), id, address, &reply);
     Ok(reply)
 }
@@ -187,6 +202,7 @@ pub(crate) async fn run<S: StateMachine>(inner: Weak<Inner<S>>) {
     while let Some(inner) = inner.upgrade().filter(|it| it.metrics().running_state.is_ok()) {
         let Sender { probes, node, .. } = inner.sender();
         let status = inner.status.borrow().clone();
+        inner.withdraw_while_stalled(&status);
         let votes = |id: &NodeId| status.voters.contains(id);
         let asks_all = probes.asks_all.load(Ordering::Relaxed) || votes(node);
         let is_asked = |id: &NodeId| id != node && (asks_all || votes(id));
@@ -299,6 +315,7 @@ impl<S: StateMachine> Consensus<S> {
         let tell = |why: &String| tracing::warn!("the node at {rpc} means another one: {why}");
         self.sender().expects(route).inspect_err(tell)?;
         speakers.may_speak()?;
+        probes.check_taking_part().map_err(|why| why.to_string())?;
         probes.addresses.hint(route.source, rpc);
         let recent =
             probes.addresses.all().into_iter().filter(|(id, _)| probes.recent(*id).is_some());
@@ -316,6 +333,7 @@ impl<S: StateMachine> Consensus<S> {
             leads: probes.leads.lock().iter().map(|shard| shard.0).collect(),
             applied: Some(self.applied()),
             lacks_snapshot: self.0.snapshots.current().is_none(),
+            is_log_slow: self.0.is_log_slow(),
         })
     }
 

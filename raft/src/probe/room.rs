@@ -140,16 +140,6 @@ impl<S: StateMachine> Consensus<S> {
         2 * self.voters_with(fits).len() > self.inner().status.borrow().voters.len()
     }
 
-    /// Leaves it to the others to elect a leader, if this node is that and a majority has not run out of room. It
-    /// leads no more at once, but returns only when its log has taken that down.
-    pub async fn resign_for_room(&self) {
-        let has_some = |room| room != Room::Exhausted;
-        let other = self.voters_with(has_some).into_iter().find(|id| *id != self.node());
-        if let Some(other) = other.filter(|_| self.has_majority_with(has_some)) {
-            self.inner().resign(other).await;
-        }
-    }
-
     /// Whether this replica is out of service for want of room; that of the system shard stands for its node. Only if the
     /// others can do without it: else not even what deletes would be committed.
     pub(crate) fn is_out_of_room(&self) -> bool {

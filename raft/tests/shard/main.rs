@@ -4,4 +4,5 @@ mod cluster;
 mod late_replies;
 mod membership;
 mod snapshot;
+mod stall;
 mod support;

@@ -1,0 +1,38 @@
+//! Disks that hang.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use raft::Options;
+
+use crate::support::{eventually, leader, three};
+
+#[tokio::test]
+async fn a_leader_whose_disk_hangs_is_replaced_although_writes_keep_coming() {
+    let mut nodes = three(Options::default()).await;
+    let stalled = nodes.remove(leader(&nodes).await);
+    stalled.disk_hangs.store(true, Relaxed);
+    let is_replaced = || {
+        drop(stalled.consensus.write("meanwhile".into()));
+        nodes.iter().any(|node| node.consensus.status().is_leader())
+    };
+    eventually("another leader", is_replaced).await;
+    let next = &nodes[leader(&nodes).await];
+    next.write("after").await.expect("written");
+    assert!(stalled.consensus.is_withdrawn());
+    stalled.disk_hangs.store(false, Relaxed);
+    eventually("it to catch up", || stalled.items() == next.items()).await;
+}
+
+#[tokio::test]
+async fn nobody_withdraws_when_all_disks_hang() {
+    let nodes = three(Options::default()).await;
+    let at = &nodes[leader(&nodes).await];
+    let hang = |hangs| nodes.iter().for_each(|node| node.disk_hangs.store(hangs, Relaxed));
+    hang(true);
+    drop(at.consensus.write("meanwhile".into()));
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    assert!(!nodes.iter().any(|node| node.consensus.is_withdrawn()));
+    hang(false);
+    eventually("the write", || nodes.iter().all(|node| node.items().len() == 1)).await;
+}

@@ -1,0 +1,44 @@
+//! A disk that hangs takes its node out, and nothing else.
+
+use std::time::Duration;
+
+use crate::Machines;
+use crate::load::{Load, assert_found};
+use crate::processes::Node;
+
+/// These keys are in each quarter of the slots.
+const WRITE: &str = "MSET a 1 b 1 c 1 d 1";
+
+fn assert_goes_on_without(stalled: usize, Machines { cluster, disks, .. }: &Machines) {
+    let (node, other) = (&cluster.nodes[stalled], &cluster.nodes[(stalled + 1) % 3]);
+    let load = Load::paced(&cluster.addresses(), "{b}", Duration::from_millis(10));
+    let frozen = disks[stalled].freeze().unwrap();
+    cluster.wait_for("a write", |_| other.say(WRITE) == "OK");
+    cluster.wait_for("it to be out", |_| !node.is_ready());
+    other.expect(&["status"], 1, &["unreachable", "finishes no write"]);
+    assert_eq!(other.say("INCR a"), "2");
+    drop(frozen);
+    cluster.await_health();
+    cluster.wait_for("it to be back", |_| node.is_ready() && node.say("GET a") == "2");
+    assert_found(&node.address(), &load.stop());
+    cluster.assert_equal_digests();
+}
+
+#[test]
+fn a_cluster_goes_on_without_a_leader_or_a_follower_whose_disk_hangs() {
+    let Some(machines) = Machines::start(3) else { return };
+    (0..2).for_each(|role| assert_goes_on_without(machines.by_role()[role], &machines));
+}
+
+#[test]
+fn shards_go_on_without_a_leader_whose_disk_hangs() {
+    let Some(machines) = Machines::start(3) else { return };
+    let cluster = &machines.cluster;
+    cluster.nodes[0].expect(&["split", "--shards", "4"], 0, &[]);
+    let leads = |node: &Node| {
+        let series = |quarter| format!("talus_shard_leads{{shard=\"{}\"}}", 4096 * quarter);
+        (0..4).any(|quarter| node.metric(&series(quarter)) == Some(1.0))
+    };
+    cluster.wait_for("each to lead a shard", |it| it.nodes.iter().all(leads));
+    assert_goes_on_without(machines.by_role()[1], &machines);
+}
