@@ -29,7 +29,7 @@ pub struct ShardsView {
     /// Whether there are none only because no disk has the room.
     #[serde(default)]
     pub lacks_room: bool,
-    /// Whether replicas would move if a node that is away came back.
+    /// Whether replicas would move if a node that is away or drained came back.
     #[serde(default)]
     pub awaits_node: bool,
 }

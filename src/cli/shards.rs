@@ -14,7 +14,7 @@ use crate::admin::shards::{Move, ShardView, ShardsView};
 
 /// Between two looks at what is waited for.
 const PAUSE: Duration = Duration::from_millis(250);
-const AWAY: &str = "moves wait for a node that is away: start it, or remove it";
+const AWAY: &str = "moves wait for a node that is away or drained: start, undrain or remove it";
 const NO_ROOM: &str = "replicas would move, but no disk has the room";
 
 #[derive(Subcommand)]

@@ -184,7 +184,7 @@ fn carry_out(server: &Arc<Server>, order: Order) -> BoxFuture<'_, Result<Value, 
             }
             Order::Drain { drained } => {
                 tracing::info!("this node is {}", if drained { "drained" } else { "in service" });
-                replica.set_drained(drained);
+                replica.consensus.set_drained(drained);
             }
             Order::Verify { slots } => return Ok(json!(verify::on_demand(server, slots).await?)),
             Order::Compare { shard, slots, condemns } => {

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
@@ -47,7 +47,6 @@ pub struct Replica {
     life: Arc<Mutex<Life>>,
     held_up_by: Mutex<Vec<NodeId>>,
     barred: Arc<ArcSwapOption<Barred>>,
-    drained: Arc<AtomicBool>,
 }
 
 impl Replica {
@@ -78,7 +77,6 @@ impl Replica {
             life: Arc::new(Mutex::new(life)),
             held_up_by: Mutex::default(),
             barred: Arc::default(),
-            drained: Arc::default(),
         }
     }
 
@@ -101,7 +99,6 @@ impl Replica {
             life: Arc::clone(&self.life),
             held_up_by: Mutex::default(),
             barred: Arc::clone(&self.barred),
-            drained: Arc::clone(&self.drained),
         }
     }
 
@@ -178,12 +175,7 @@ impl Replica {
 
     /// Whether an operator is about to stop this node.
     pub fn is_drained(&self) -> bool {
-        self.drained.load(Ordering::Relaxed)
-    }
-
-    /// Takes note of that.
-    pub fn set_drained(&self, drained: bool) {
-        self.drained.store(drained, Ordering::Relaxed);
+        self.consensus.is_drained(self.identity.node)
     }
 
     /// Whether clients may be served here.

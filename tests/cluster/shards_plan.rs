@@ -82,3 +82,15 @@ fn a_dead_node_is_removed_although_only_its_successor_has_the_room() {
     await_steady(&cluster, 2);
     assert_eq!(cluster.nodes[3].say("MGET a b"), "1 2");
 }
+
+#[test]
+fn a_balance_waits_for_a_node_that_is_drained() {
+    let cluster = with_a_spare(&[]);
+    let (node, spare) = (&cluster.nodes[0], cluster.id(3).to_string());
+    cluster.wait_for("a drain", |_| node.cli(&["drain", &spare]).0 == 0);
+    node.cli(&["balance", "--start"]);
+    cluster.wait_for("it to say so", |_| node.get("/v1/shards")["awaits_node"] == true);
+    assert_eq!(replicas_in(&cluster.nodes[3]), 0);
+    node.expect(&["undrain", &spare], 0, &[]);
+    cluster.wait_for("a move", |it| replicas_in(&it.nodes[3]) == 1);
+}

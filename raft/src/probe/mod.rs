@@ -52,6 +52,7 @@ pub(crate) struct Probes {
     disk: Mutex<room::Disk>,
     is_withdrawn: watch::Sender<bool>,
     priority: AtomicU32,
+    is_drained: AtomicBool,
     samples: Mutex<BTreeMap<NodeId, Sample>>,
     /// The shards with data that this node leads, and those that each other one has told last.
     pub leads: Mutex<BTreeSet<ShardId>>,
@@ -79,6 +80,7 @@ struct Sample {
     spare_bytes: Option<u64>,
     is_log_slow: bool,
     priority: u32,
+    is_drained: bool,
     /// A later probe has failed, as it does at once where no process listens. Of one that hangs nothing is known.
     is_gone: bool,
 }
@@ -95,6 +97,7 @@ impl Sample {
             spare_bytes: reply.spare_bytes,
             is_log_slow: reply.is_log_slow,
             priority: reply.priority.unwrap_or(priority::DEFAULT),
+            is_drained: reply.is_drained,
             is_gone: false,
         }
     }
@@ -112,6 +115,7 @@ impl Probes {
             disk: Mutex::default(),
             is_withdrawn: watch::Sender::new(false),
             priority: priority::DEFAULT.into(),
+            is_drained: false.into(),
             samples: Mutex::default(),
             leads: Mutex::default(),
             led_by: Mutex::default(),
@@ -334,6 +338,7 @@ impl<S: StateMachine> Consensus<S> {
             applied: Some(self.applied()),
             lacks_snapshot: self.0.snapshots.current().is_none(),
             is_log_slow: self.0.is_log_slow(),
+            is_drained: self.is_drained(self.node()),
         })
     }
 

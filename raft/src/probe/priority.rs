@@ -75,6 +75,19 @@ impl<S: StateMachine> Consensus<S> {
         }
     }
 
+    /// Tells the others whether an operator is about to stop this node.
+    pub fn set_drained(&self, is_drained: bool) {
+        self.probes().is_drained.store(is_drained, Ordering::Relaxed);
+    }
+
+    /// What the node of a member has told of that last.
+    pub fn is_drained(&self, id: NodeId) -> bool {
+        match node_of(id) == node_of(self.node()) {
+            true => self.probes().is_drained.load(Ordering::Relaxed),
+            false => self.probes().samples.lock().get(&node_of(id)).is_some_and(|it| it.is_drained),
+        }
+    }
+
     /// The voter that should lead instead of the leader: it is there, has room, and comes first by its priority.
     pub fn successor(&self) -> Option<NodeId> {
         let leader = self.inner().status.borrow().leader;

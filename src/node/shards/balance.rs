@@ -25,6 +25,8 @@ pub struct Layout {
     away: BTreeSet<NodeId>,
     /// The shards that one of those has led last.
     leaderless: BTreeSet<u16>,
+    /// Those that may be stopped at any time. No move to one is chosen: a shard could come to depend on them.
+    drained: BTreeSet<NodeId>,
     /// The size of each shard, and by how much the data of each node may grow, as far as they are known.
     bytes: BTreeMap<u16, u64>,
     spare: BTreeMap<NodeId, u64>,
@@ -38,6 +40,7 @@ impl Layout {
         map: &Map,
         nodes: BTreeSet<NodeId>,
         away: BTreeSet<NodeId>,
+        drained: BTreeSet<NodeId>,
         spare: BTreeMap<NodeId, u64>,
         voters: usize,
     ) -> Self {
@@ -56,7 +59,7 @@ impl Layout {
             .collect();
         let bytes = map.rows.iter().filter_map(|(first, row)| Some((*first, row.bytes?))).collect();
         let voters = voters.min(nodes.len());
-        Self { shards: shards.collect(), voters, nodes, away, leaderless, bytes, spare }
+        Self { shards: shards.collect(), voters, nodes, away, leaderless, drained, bytes, spare }
     }
 
     /// Whether a node has room for a replica, its compactions, and half as much again: sizes are known roughly.
@@ -121,13 +124,13 @@ impl Layout {
         surplus.or_else(|| self.best(&loads))
     }
 
-    /// Whether no move would help, also when those that are away come back.
+    /// Whether no move would help, also when those that are away or drained come back.
     pub fn is_balanced(&self) -> bool {
-        let (away, leaderless) = Default::default();
-        Self { away, leaderless, ..self.clone() }.next_move(true).is_none()
+        let (away, leaderless, drained) = Default::default();
+        Self { away, leaderless, drained, ..self.clone() }.next_move(true).is_none()
     }
 
-    /// Whether nothing moves only because a node is away.
+    /// Whether nothing moves only because a node is away or drained.
     pub fn awaits_node(&self) -> bool {
         self.next_move(true).is_none() && !self.is_balanced()
     }
@@ -170,7 +173,8 @@ impl Layout {
 
     /// The node that has least, of those that could take a replica of a shard.
     fn lightest(&self, shard: u16, loads: &BTreeMap<NodeId, u64>) -> Option<NodeId> {
-        let can_take = |node: &&NodeId| !self.away.contains(node) && self.has_room(**node, shard);
+        let stays = |node| !self.away.contains(&node) && !self.drained.contains(&node);
+        let can_take = |node: &&NodeId| stays(**node) && self.has_room(**node, shard);
         let free = self.nodes.difference(&self.shards[&shard].1).filter(can_take);
         free.copied().min_by_key(|node| loads[node])
     }
@@ -249,7 +253,7 @@ mod tests {
 
     fn layout(map: &Map, nodes: &[NodeId], away: &[NodeId]) -> Layout {
         let [nodes, away] = [nodes, away].map(|ids| ids.iter().copied().collect());
-        Layout::of(map, nodes, away, BTreeMap::new(), 3)
+        Layout::of(map, nodes, away, BTreeSet::new(), BTreeMap::new(), 3)
     }
 
     #[test]

@@ -272,14 +272,18 @@ pub async fn vacate(server: &Server, node: NodeId) -> Result<(), Refusal> {
             return check_dispensable(server, node).await;
         }
         if now() > deadline {
-            return Err(not_vacant(node, left, lacks_room));
+            let how = match map.plan.moving {
+                None if lacks_room => "fit on no other disk",
+                None if layout.awaits_node() => "wait for a node that is away or drained",
+                _ => "go on leaving it",
+            };
+            return Err(not_vacant(node, left, how));
         }
         tokio::time::sleep(PERIOD).await;
     }
 }
 
-fn not_vacant(node: NodeId, left: usize, lacks_room: bool) -> Refusal {
-    let how = if lacks_room { "fit on no other disk" } else { "go on leaving it" };
+fn not_vacant(node: NodeId, left: usize, how: &str) -> Refusal {
     let text = match left {
         0 => format!("node {node} waits for the end of a split"),
         _ => format!("node {node} still has {left} replicas, which {how}"),

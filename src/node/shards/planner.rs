@@ -44,7 +44,8 @@ pub(super) fn layout(shards: &Shards, config: &Config, leaving: &BTreeSet<NodeId
     away.extend(status.members.keys());
     away.retain(|id| !status.members.contains_key(id) || is_silent(shards, *id));
     let spare = status.members.keys().filter_map(|id| Some((*id, consensus.spare_bytes_of(*id)?)));
-    Layout::of(&map, nodes, away, spare.collect(), config.shards.voters as usize)
+    let drained = nodes.iter().copied().filter(|id| consensus.is_drained(*id)).collect();
+    Layout::of(&map, nodes, away, drained, spare.collect(), config.shards.voters as usize)
 }
 
 /// Whether a member has not answered for long, or never.

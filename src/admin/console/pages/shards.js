@@ -93,7 +93,7 @@ const balance = () =>
     preview: async () => {
       const state = await ask("GET", "shards");
       if (state.lacks_room) throw { message: "nothing can move", help: "no disk has the room" };
-      if (state.awaits_node) throw { message: "nothing can move", help: "a node is away" };
+      if (state.awaits_node) throw { message: "nothing can move", help: "a node is away or drained" };
       if (!state.moves.length) throw { message: "nothing would move", help: "the nodes have about as much" };
       return () => plan(state);
     },
