@@ -178,6 +178,23 @@ fn a_large_shard_splits_although_another_is_down_and_cannot() {
     cluster.wait_for("the split", |_| of_shard(node, "votes", 12288).is_some());
 }
 
+#[test]
+fn leaders_and_replicas_are_spread_beside_a_shard_that_is_down() {
+    let mut cluster = with_a_shard_down();
+    for at in ["4096", "10240", "12288", "14336"] {
+        cluster.nodes[0].expect(&["split", "--at", at, "--no-wait"], 0, &[]);
+    }
+    let has_any = |node: &Node, part| {
+        (8192..16384).step_by(2048).any(|first| of_shard(node, part, first) == Some(1.0))
+    };
+    cluster.wait_for("each to lead", |it| it.nodes[..3].iter().all(|it| has_any(it, "leads")));
+    cluster.join(&[]);
+    cluster.wait_for("a move", |it| {
+        it.nodes[0].cli(&["balance", "--start", "--no-wait"]);
+        has_any(&it.nodes[5], "votes")
+    });
+}
+
 fn paths_in(dir: PathBuf) -> impl Iterator<Item = PathBuf> {
     std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path())
 }

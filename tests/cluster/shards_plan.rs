@@ -88,9 +88,24 @@ fn a_balance_waits_for_a_node_that_is_drained() {
     let cluster = with_a_spare(&[]);
     let (node, spare) = (&cluster.nodes[0], cluster.id(3).to_string());
     cluster.wait_for("a drain", |_| node.cli(&["drain", &spare]).0 == 0);
-    node.cli(&["balance", "--start"]);
+    node.cli(&["balance", "--start", "--no-wait"]);
     cluster.wait_for("it to say so", |_| node.get("/v1/shards")["awaits_node"] == true);
     assert_eq!(replicas_in(&cluster.nodes[3]), 0);
     node.expect(&["undrain", &spare], 0, &[]);
     cluster.wait_for("a move", |it| replicas_in(&it.nodes[3]) == 1);
+}
+
+#[test]
+fn a_split_waits_for_the_move_of_its_own_shard_only() {
+    let cluster = amid_a_long_move();
+    let [sender, receiver] = &cluster.nodes[..] else { unreachable!() };
+    for at in ["2048", "10240"] {
+        sender.expect(&["split", "--at", at, "--no-wait"], 0, &[]);
+    }
+    cluster.wait_for("the other's split", |_| of_shard(sender, "votes", 10240).is_some());
+    assert_eq!(of_shard(sender, "votes", 2048), None);
+    assert_eq!(sender.say("CONFIG SET shards.move_bytes_per_s 0"), "OK");
+    await_steady(&cluster, 6);
+    assert_eq!(of_shard(receiver, "votes", 2048), Some(1.0));
+    assert_eq!(sender.say("DBSIZE"), "160");
 }
