@@ -145,7 +145,7 @@ async fn leave_if_told<S: StateMachine>(inner: Weak<Inner<S>>) {
          data directory is a copy or out of date, or a copy of it was started; this node takes part \
          no more"
     );
-    inner.is_stopping.store(true, std::sync::atomic::Ordering::Release);
+    Consensus(Arc::clone(&inner)).expect_end();
     // Whoever asked has gone on without an answer.
     let _ = inner.raft().shutdown().await;
     join_all(inner.others().into_iter().map(|(id, node)| inner.tell(id, node, true))).await;

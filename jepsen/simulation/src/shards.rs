@@ -63,7 +63,7 @@ fn move_replica(world: &mut World) {
     else {
         return;
     };
-    if status.applied < status.membership_index || !world.has_moved(&map) {
+    if !status.are_members_applied() || !world.has_moved(&map) {
         return;
     }
     if status.members.len() < 4 && world.rng.random_bool(0.25) {
