@@ -197,11 +197,7 @@ fn probes() {
         room: 1,
         members,
         matched,
-        priority: None,
-        leads: vec![],
-        applied: None,
-        spare_bytes: None,
-        lacks_snapshot: false,
+        ..Default::default()
     };
     check("node.ProbeReply", reply);
     check(
@@ -214,6 +210,8 @@ fn probes() {
         "node.ProbeReply-snapshot",
         node::ProbeReply { lacks_snapshot: true, ..Default::default() },
     );
+    check("node.ProbeReply-slow", node::ProbeReply { is_log_slow: true, ..Default::default() });
+    check("node.ProbeReply-drained", node::ProbeReply { is_drained: true, ..Default::default() });
 }
 
 #[test]

@@ -36,6 +36,7 @@ pub(crate) async fn greet(
     mut client: ConsensusClient<Channel>,
     target: NodeId,
 ) -> Result<(), Status> {
+    sender.probes.check_taking_part().map_err(|why| Status::unavailable(why.to_string()))?;
     let speakers = &sender.speakers;
     speakers.may_speak().map_err(Status::failed_precondition)?;
     let known = speakers.last(target);

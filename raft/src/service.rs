@@ -103,6 +103,10 @@ impl<S: StateMachine> consensus_server::Consensus for ConsensusService<S> {
         let route = greeting.route.take();
         let route = route.ok_or_else(|| Status::invalid_argument("no route"))?;
         let consensus = self.find(&route)?;
+        consensus
+            .probes()
+            .check_taking_part()
+            .map_err(|why| Status::unavailable(why.to_string()))?;
         greeting::answer(consensus.sender(), &route, greeting).await.map(Response::new)
     }
 

@@ -9,9 +9,13 @@ use crate::processes::Node;
 /// These keys are in each quarter of the slots.
 const WRITE: &str = "MSET a 1 b 1 c 1 d 1";
 
-fn assert_goes_on_without(stalled: usize, Machines { cluster, disks, .. }: &Machines) {
+fn assert_goes_on_without(
+    stalled: usize,
+    name: &'static str,
+    Machines { cluster, disks, .. }: &Machines,
+) {
     let (node, other) = (&cluster.nodes[stalled], &cluster.nodes[(stalled + 1) % 3]);
-    let load = Load::paced(&cluster.addresses(), "{b}", Duration::from_millis(10));
+    let load = Load::paced(&cluster.addresses(), name, Duration::from_millis(10));
     let frozen = disks[stalled].freeze().unwrap();
     cluster.wait_for("a write", |_| other.say(WRITE) == "OK");
     cluster.wait_for("it to be out", |_| !node.is_ready());
@@ -27,7 +31,8 @@ fn assert_goes_on_without(stalled: usize, Machines { cluster, disks, .. }: &Mach
 #[test]
 fn a_cluster_goes_on_without_a_leader_or_a_follower_whose_disk_hangs() {
     let Some(machines) = Machines::start(3) else { return };
-    (0..2).for_each(|role| assert_goes_on_without(machines.by_role()[role], &machines));
+    assert_goes_on_without(machines.by_role()[0], "leader", &machines);
+    assert_goes_on_without(machines.by_role()[1], "follower", &machines);
 }
 
 #[test]
@@ -40,5 +45,15 @@ fn shards_go_on_without_a_leader_whose_disk_hangs() {
         (0..4).any(|quarter| node.metric(&series(quarter)) == Some(1.0))
     };
     cluster.wait_for("each to lead a shard", |it| it.nodes.iter().all(leads));
-    assert_goes_on_without(machines.by_role()[1], &machines);
+    assert_goes_on_without(machines.by_role()[1], "{b}", &machines);
+}
+
+#[test]
+fn a_voter_that_starts_while_the_disk_of_the_leader_hangs_makes_a_quorum() {
+    let Some(mut machines) = Machines::start(3) else { return };
+    let (roles, cluster) = (machines.by_role(), &mut machines.cluster);
+    cluster.nodes[roles[2]].kill();
+    let _frozen = machines.disks[roles[0]].freeze().unwrap();
+    cluster.nodes[roles[2]].restart();
+    cluster.wait_for("a write", |it| it.nodes[roles[1]].say(WRITE) == "OK");
 }

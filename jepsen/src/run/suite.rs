@@ -184,7 +184,7 @@ const UNSPLIT: &[Job] = &[
     job("append", &["partition", "kill", "member"], 5, 60).with(Tls::Certificate),
     job("set", &["snapshot", "move", "loss"], 3, 60).with(Tls::Secret),
     live("append", &["disk-hang"], 3, 60),
-    job("lease", &["disk-hang", "partition"], 3, 60),
+    job("lease", &["disk-hang", "partition", "kill"], 3, 60),
 ];
 
 /// The part of the full suite that has shards: each workload that can be, while they change.

@@ -217,7 +217,8 @@ pub(crate) async fn run<S: StateMachine>(inner: Weak<Inner<S>>) {
         let addresses = candidates.iter().map(|(_, address)| address.clone()).collect();
         known.difference(&addresses).for_each(|gone: &String| inner.peers().forget(gone));
         known = addresses;
-        for (id, address) in candidates.into_iter().filter(|(id, _)| is_asked(id)) {
+        let takes_part = probes.check_taking_part().is_ok();
+        for (id, address) in candidates.into_iter().filter(|(id, _)| takes_part && is_asked(id)) {
             let (sender, peers) = (inner.sender().clone(), inner.peers().clone());
             // That it is not where it was, or was said to be, means nothing.
             let is_its = address == probes.addresses.rpc_of(id, &status.members[&id]);

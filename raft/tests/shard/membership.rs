@@ -190,5 +190,6 @@ async fn a_voter_whose_disk_hangs_is_not_counted_on() {
     let removed = leader.consensus.remove(sound.id(), false).await;
     assert!(matches!(removed, Err(MembershipError::NoQuorum { .. })), "{removed:?}");
     hanging.disk_hangs.store(false, Ordering::Relaxed);
+    eventually("its return", || leader.consensus.status().silent_ms[&hanging.id()] < 500).await;
     assert_eq!(leader.consensus.remove(sound.id(), false).await, Ok(()));
 }

@@ -135,6 +135,9 @@ async fn ask_members(server: &Arc<Server>) -> Vec<(NodeId, Option<Job>)> {
 
 /// This node's job, if it can take a backup.
 pub(super) fn own_job(server: &Server) -> Result<Option<Job>, Refusal> {
+    if server.replica.load().consensus.is_withdrawn() {
+        return Err(Refusal::new(Code::Conflict, raft::Lost::DiskStalled.to_string()));
+    }
     repository(server).map(|_| server.backups.job())
 }
 
