@@ -15,6 +15,7 @@ pub mod histogram;
 pub mod history;
 pub mod hot_keys;
 pub mod logging;
+mod output;
 pub mod rates;
 mod repeats;
 pub mod spikes;

@@ -1,22 +1,21 @@
 //! The log for people, on standard error or in a file: text on a terminal, one JSON object a line elsewhere.
 
+use super::output::Output;
 use super::repeats::Repeats;
 use crate::config::Live;
 use crate::config::settings::Log;
 use crate::config::value::{Level, LogFormat};
-use arc_swap::ArcSwap;
 use std::fs::File;
 use std::io::{self, IsTerminal};
 use std::os::fd::AsFd;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::reload::{self, Handle};
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, Registry, fmt};
-
-type Output = Arc<ArcSwap<File>>;
 
 /// Starts logging for this process as configured, with tasks on the current runtime.
 ///
@@ -25,10 +24,9 @@ type Output = Arc<ArcSwap<File>>;
 pub fn start(live: &Live) -> io::Result<()> {
     let log = live.config().log.clone();
     let (filter, handle) = reload::Layer::new(filter(log.level));
-    let (output, repeats) = (Output::new(ArcSwap::new(open(&log)?)), Repeats::default());
-    let (is_terminal, writer) = (output.load().is_terminal(), Arc::clone(&output));
-    // To tell of a line that a full disk does not take would panic, if standard error is on that disk.
-    let lines = fmt::layer().log_internal_errors(false).with_writer(move || writer.load_full());
+    let (output, repeats) = (Output::start(open(&log)?)?, Repeats::default());
+    let is_terminal = output.file.load().is_terminal();
+    let lines = fmt::layer().log_internal_errors(false).with_writer(Arc::clone(&output));
     let lines = match (log.format, is_terminal) {
         (LogFormat::Text, _) | (LogFormat::Auto, true) => lines.with_ansi(is_terminal).boxed(),
         _ => lines.json().flatten_event(true).boxed(),
@@ -36,6 +34,7 @@ pub fn start(live: &Live) -> io::Result<()> {
     let subscriber = tracing_subscriber::registry().with(filter).with(repeats.clone()).with(lines);
     subscriber.try_init().map_err(io::Error::other)?;
     tokio::spawn(repeats.report());
+    tokio::spawn(report_dropped(Arc::clone(&output)));
     tokio::spawn(follow_level(handle, live.clone()));
     tokio::spawn(reopen(output, log, signal(SignalKind::hangup())?));
     Ok(())
@@ -49,9 +48,18 @@ fn open(log: &Log) -> io::Result<Arc<File>> {
     file.map(Arc::new).map_err(|error| io::Error::other(format!("{}: {error}", log.file)))
 }
 
-async fn reopen(output: Output, log: Log, mut hangups: Signal) {
+async fn report_dropped(output: Arc<Output>) {
+    loop {
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        if let lines @ 1.. = output.take_dropped() {
+            tracing::warn!(lines, "this log has a gap: its file or pipe did not keep up");
+        }
+    }
+}
+
+async fn reopen(output: Arc<Output>, log: Log, mut hangups: Signal) {
     while hangups.recv().await.is_some() {
-        match open(&log).map(|file| output.store(file)) {
+        match open(&log).map(|file| output.file.store(file)) {
             Ok(()) => tracing::info!("SIGHUP: this log was opened again"),
             Err(error) => tracing::warn!(%error, "SIGHUP: this log goes on in the old file"),
         }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rustix::process::{Signal, kill_process};
 
-use crate::processes::Cluster;
+use crate::processes::{Cluster, Node};
 
 #[test]
 fn a_dead_leader_takes_a_few_lines() {
@@ -35,4 +35,17 @@ fn sighup_opens_the_file_again() {
     kill_process(cluster.nodes[0].pid(), Signal::HUP).unwrap();
     cluster.wait_for("a new file", |_| has("SIGHUP"));
     assert!(!cluster.nodes[0].ask(&["SET", "k", "v"]).is_error());
+}
+
+#[test]
+fn a_log_that_nobody_reads_holds_nobody_up() {
+    let dir = tempfile::tempdir().unwrap();
+    let pipe = dir.path().join("pipe").display().to_string();
+    let first = format!("mkfifo {pipe} && exec 2<>{pipe}");
+    let mut node = Node::start_after(&first, dir.path(), &[]);
+    for line in 0..40 {
+        assert_eq!(node.say(&format!("DEBUG LOG {line}{}", "x".repeat(60_000))), "OK");
+    }
+    assert_eq!(node.say("SET k v"), "OK");
+    assert_eq!(node.stop(), Some(0));
 }
