@@ -1,5 +1,5 @@
 //! What a shard does by itself: snapshots and purges by bytes, local reads for a leader that is
-//! alone, new addresses, and the end of membership changes that were left half done.
+//! alone, a successor for one that applies nothing, new addresses, and the end of membership changes that were left half done.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -84,7 +84,7 @@ async fn house<S: StateMachine>(inner: Weak<Inner<S>>, growth: Arc<Growth>) {
     let (mut bytes, mut since) = (0, Instant::now());
     // How much log was found at the start is not known; a snapshot soon makes it not matter.
     let mut interval = SETTLED;
-    let (mut pause, mut _hoarder) = (PERIOD, None);
+    let (mut pause, mut _hoarder, mut behind) = (PERIOD, None, None);
     loop {
         sleep(pause).await;
         let Some(inner) = inner.upgrade() else { return };
@@ -136,7 +136,21 @@ async fn house<S: StateMachine>(inner: Weak<Inner<S>>, growth: Arc<Growth>) {
         {
             tracing::info!(%error, "an unfinished change of voters stays for now");
         }
+        behind = look_at_applying(Consensus(inner), behind).await;
     }
+}
+
+/// Returns what a leader has applied, if more is committed. Where that was the same `before`, it may be stuck.
+async fn look_at_applying<S: StateMachine>(
+    consensus: Consensus<S>,
+    before: Option<u64>,
+) -> Option<u64> {
+    let applied = consensus.applied();
+    let behind = consensus.glance(|it| it.is_leader() && it.committed > applied).then_some(applied);
+    if behind.is_some() && behind == before {
+        Box::pin(consensus.hand_over_if_stuck(applied)).await;
+    }
+    behind
 }
 
 /// How much log is kept for laggards. In a move that is more than `usual`, up to what another snapshot would cost: else a

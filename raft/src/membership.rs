@@ -106,7 +106,13 @@ impl<S: StateMachine> Consensus<S> {
     /// Returns the new leader.
     pub async fn transfer_leader(&self, to: Option<NodeId>) -> Result<NodeId> {
         self.check_priority(to)?;
-        self.exclusively(move |inner| async move { inner.transfer(to).await }).await
+        self.detached(move |inner| async move {
+            // It does not wait for the state machine, which may be the reason.
+            inner.confirmed().await?;
+            let _turn = inner.settled().await?;
+            inner.transfer(to).await
+        })
+        .await
     }
 
     /// Runs a change when it is its turn.
@@ -144,13 +150,18 @@ impl<S: StateMachine> Inner<S> {
     /// quorum does not do by itself.
     async fn turn(&self) -> Result<MutexGuard<'_, ()>> {
         self.established().await?;
+        self.settled().await
+    }
+
+    /// Keeps other changes out, and completes one that was left half done.
+    async fn settled(&self) -> Result<MutexGuard<'_, ()>> {
         let turn = self.changes.lock().await;
         self.settle().await?;
         Ok(turn)
     }
 
-    /// Waits until this node leads indeed: until then, openraft refuses changes.
-    async fn established(&self) -> Result<()> {
+    /// Waits until this node leads indeed: until then, openraft refuses changes. Returns an index that it has committed.
+    async fn confirmed(&self) -> Result<u64> {
         self.leading()?;
         self.stir();
         let option = LinearizerOption::new(Some(Duration::ZERO), true);
@@ -164,6 +175,15 @@ impl<S: StateMachine> Inner<S> {
                 RaftError::Fatal(_) => MembershipError::Stopped,
             })?;
         let index = linearizer.read_log_id().index();
+        let is_committed = |it: &Metrics<S>| it.local_committed.is_some_and(|id| id.index >= index);
+        let wait = self.raft().wait(Some(self.options().change_timeout));
+        wait.metrics(is_committed, "a commit").await.map_err(|_| MembershipError::Unavailable)?;
+        Ok(index)
+    }
+
+    /// Waits until it has applied that, too.
+    async fn established(&self) -> Result<()> {
+        let index = self.confirmed().await?;
         let mut applied = self.applied().clone();
         let reached = applied.wait_for(|applied| *applied >= index);
         match timeout(self.options().change_timeout, reached).await {
@@ -340,7 +360,7 @@ impl<S: StateMachine> Inner<S> {
     async fn successor_among(&self, some: &BTreeSet<NodeId>, limit: Duration) -> Result<NodeId> {
         let asked = Instant::now();
         // This asks all members now, so that their answers need not wait for the next heartbeat.
-        self.established().await?;
+        self.confirmed().await?;
         let best = |metrics: &Metrics<S>| {
             let answering = self.heard_within(metrics, asked.elapsed());
             let check = |id| self.check_successor(metrics, &answering, id);

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{MembershipError, Metrics, Result, check_candidate, matched};
 use crate::consensus::{Consensus, Inner};
@@ -14,11 +14,27 @@ use crate::types::{LogId, NodeId};
 
 /// A learner that applies no faster than the log grows gets its vote after so long: a slow voter is better than none.
 const APPLYING_MAX: Duration = Duration::from_secs(30);
+/// For so many leases a leader may fail to apply what a voter has applied.
+const STUCK_LEASES_MAX: u32 = 3;
 
 impl<S: StateMachine> Consensus<S> {
     /// Whether a member takes more than a heartbeat to apply what this one has applied now.
     pub async fn applies_late(&self, id: NodeId) -> bool {
         self.0.applies_late(id).await
+    }
+
+    /// Hands over if this leader gets no further than `applied`, although its successor has: its store may be waiting for room,
+    /// or for a disk. An entry that is slow everywhere is no reason.
+    pub(crate) async fn hand_over_if_stuck(&self, applied: u64) {
+        let (Some(to), mut watched) = (self.successor(), self.watch_applied()) else { return };
+        let limit = STUCK_LEASES_MAX * self.options().lease();
+        if self.0.ask(to).await.is_some_and(|it| it.applied > Some(applied))
+            && timeout(limit, watched.wait_for(|it| *it > applied)).await.is_err()
+            && self.transfer_leader(Some(to)).await.is_ok()
+        {
+            let first = self.shard().first_slot();
+            tracing::warn!(first, "this node has handed over: it applies nothing; see its disk");
+        }
     }
 
     /// Waits until a learner has the log, as [`promote`](Self::promote) does. Unlike that, it can be given up.

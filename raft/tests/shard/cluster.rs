@@ -70,7 +70,7 @@ async fn a_killed_leader_is_replaced_in_time() {
 async fn what_is_committed_waits_on_disk_for_a_state_machine_that_hangs() {
     let nodes = three(Options::default()).await;
     let leader = &nodes[leader(&nodes).await];
-    leader.list.lock().apply_takes = Duration::from_secs(600);
+    nodes.iter().for_each(|node| node.list.lock().apply_takes = Duration::from_secs(600));
     let megabyte: Arc<[u8]> = vec![b'x'; 1 << 20].into();
     for index in (leader.consensus.status().last_log + 1..).take(128) {
         tokio::spawn(leader.consensus.write(Bytes::from_owner(Arc::clone(&megabyte))));

@@ -1,4 +1,4 @@
-//! Disks that hang.
+//! Disks and state machines that hang.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -35,4 +35,13 @@ async fn nobody_withdraws_when_all_disks_hang() {
     assert!(!nodes.iter().any(|node| node.consensus.is_withdrawn()));
     hang(false);
     eventually("the write", || nodes.iter().all(|node| node.items().len() == 1)).await;
+}
+
+#[tokio::test]
+async fn a_leader_that_applies_nothing_hands_over() {
+    let mut nodes = three(Options::default()).await;
+    let stuck = nodes.remove(leader(&nodes).await);
+    stuck.list.lock().apply_takes = Duration::from_secs(600);
+    drop(stuck.consensus.write("first".into()));
+    assert_eq!(nodes[leader(&nodes).await].write("second").await, Ok(Some(2)));
 }
