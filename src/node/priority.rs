@@ -1,4 +1,4 @@
-//! Keeps consensus to `node.priority`, or to 0 while the node is drained, and hands leadership over at 0. Lets shards rest,
+//! Keeps consensus to `node.priority`, or to 0 while the node is drained or nobody reaches it, and hands leadership over at 0. Lets shards rest,
 //! and spreads their leaders over the nodes.
 
 use std::collections::BTreeMap;
@@ -24,8 +24,8 @@ pub(super) async fn run(server: Arc<Server>) {
     let mut seen = None;
     for round in 0.. {
         let shards = server.shards.load_full();
-        let priority =
-            if shards.system.is_drained() { 0 } else { server.config.now().node.priority };
+        let is_unfit = shards.system.is_drained() || shards.system.consensus.is_unreached();
+        let priority = if is_unfit { 0 } else { server.config.now().node.priority };
         // Who rests is woken by a use, or by these.
         let news = Some((priority, shards.system.consensus.news_of_nodes()));
         for replica in shards.due(round, std::mem::replace(&mut seen, news) != news) {

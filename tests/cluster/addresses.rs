@@ -1,6 +1,9 @@
 //! Members that come back somewhere else.
 
 use resp::Reply;
+use talus::config::address::RPC_ABOVE;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::Runtime;
 
 use crate::processes::{Cluster, Node};
 
@@ -72,4 +75,30 @@ fn an_address_at_which_nobody_answers_replaces_no_other() {
     std::thread::sleep(std::time::Duration::from_secs(2));
     assert_whole(&cluster);
     assert_eq!(cluster.id(2), id);
+}
+
+/// Passes connections to a port of 127.0.0.2 on to 127.0.0.1, until it is dropped.
+fn proxy(port: u16) -> Runtime {
+    let runtime = Runtime::new().unwrap();
+    let listener = runtime.block_on(TcpListener::bind(("127.0.0.2", port))).unwrap();
+    runtime.spawn(async move {
+        while let Ok((mut near, _)) = listener.accept().await {
+            tokio::spawn(async move {
+                let mut far = TcpStream::connect(("127.0.0.1", port)).await?;
+                tokio::io::copy_bidirectional(&mut near, &mut far).await
+            });
+        }
+    });
+    runtime
+}
+
+#[test]
+fn a_leader_that_reaches_the_others_but_cannot_be_reached_hands_over() {
+    let mut cluster = Cluster::start_with(1, &["--bind=127.0.0.1", "--advertise=127.0.0.2"]);
+    let proxies = [0, RPC_ABOVE].map(|above| proxy(cluster.nodes[0].port + above));
+    (0..2).for_each(|_| cluster.join(&[]));
+    cluster.wait_for("three voters", |it| it.voters() == 3);
+    assert_eq!(cluster.await_leader(), 0);
+    drop(proxies);
+    cluster.wait_for("a write", |it| it.nodes[1].say("SET k v") == "OK");
 }

@@ -53,6 +53,8 @@ pub(crate) struct Probes {
     is_withdrawn: watch::Sender<bool>,
     priority: AtomicU32,
     is_drained: AtomicBool,
+    /// In how many rounds a voter was present since this node was last probed.
+    rounds_unasked: AtomicU64,
     samples: Mutex<BTreeMap<NodeId, Sample>>,
     /// The shards with data that this node leads, and those that each other one has told last.
     pub leads: Mutex<BTreeSet<ShardId>>,
@@ -116,6 +118,7 @@ impl Probes {
             is_withdrawn: watch::Sender::new(false),
             priority: priority::DEFAULT.into(),
             is_drained: false.into(),
+            rounds_unasked: 0.into(),
             samples: Mutex::default(),
             leads: Mutex::default(),
             led_by: Mutex::default(),
@@ -207,6 +210,8 @@ pub(crate) async fn run<S: StateMachine>(inner: Weak<Inner<S>>) {
         let Sender { probes, node, .. } = inner.sender();
         let status = inner.status.borrow().clone();
         inner.withdraw_while_stalled(&status);
+        let hears_a_voter = status.voters.iter().any(|id| probes.is_present(*id));
+        probes.rounds_unasked.fetch_add(hears_a_voter.into(), Ordering::Relaxed);
         let votes = |id: &NodeId| status.voters.contains(id);
         let asks_all = probes.asks_all.load(Ordering::Relaxed) || votes(node);
         let is_asked = |id: &NodeId| id != node && (asks_all || votes(id));
@@ -319,6 +324,7 @@ impl<S: StateMachine> Consensus<S> {
         let Sender { probes, speakers, .. } = self.sender();
         let tell = |why: &String| tracing::warn!("the node at {rpc} means another one: {why}");
         self.sender().expects(route).inspect_err(tell)?;
+        probes.rounds_unasked.store(0, Ordering::Relaxed);
         speakers.may_speak()?;
         probes.check_taking_part().map_err(|why| why.to_string())?;
         probes.addresses.hint(route.source, rpc);

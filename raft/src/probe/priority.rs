@@ -23,6 +23,8 @@ const LEASES_OF_LATER: u32 = 3;
 const LEASES_OF_LAST: u32 = 5;
 /// openraft counts a lease from a little later than the message has arrived.
 const LEASE_MARGIN: Duration = Duration::from_millis(10);
+/// For so many rounds of probes a node may go without being probed itself.
+const ROUNDS_UNASKED_MAX: u64 = 6;
 
 /// Orders priorities: the lowest comes first, and 0 last.
 pub(crate) fn rank(priority: u32) -> u32 {
@@ -73,6 +75,12 @@ impl<S: StateMachine> Consensus<S> {
         } else {
             probes.priority_of(id)
         }
+    }
+
+    /// Whether this node reaches others, but none reaches it, as behind a firewall. Its heartbeats would keep it the leader,
+    /// and nothing could be forwarded to it.
+    pub fn is_unreached(&self) -> bool {
+        self.probes().rounds_unasked.load(Ordering::Relaxed) > ROUNDS_UNASKED_MAX
     }
 
     /// Tells the others whether an operator is about to stop this node.
