@@ -1,4 +1,4 @@
-//! Keeps consensus to `node.priority`, or to 0 while the node is drained or nobody reaches it, and hands leadership over at 0. Lets shards rest,
+//! Keeps consensus to `node.priority`, or to 0 while the node is [unfit](Consensus::is_unfit), and hands leadership over at 0. Lets shards rest,
 //! and spreads their leaders over the nodes.
 
 use std::collections::BTreeMap;
@@ -24,7 +24,7 @@ pub(super) async fn run(server: Arc<Server>) {
     let mut seen = None;
     for round in 0.. {
         let shards = server.shards.load_full();
-        let is_unfit = shards.system.is_drained() || shards.system.consensus.is_unreached();
+        let is_unfit = shards.system.consensus.is_unfit();
         let priority = if is_unfit { 0 } else { server.config.now().node.priority };
         // Who rests is woken by a use, or by these.
         let news = Some((priority, shards.system.consensus.news_of_nodes()));

@@ -1,5 +1,7 @@
 //! Members that come back somewhere else.
 
+use std::time::Duration;
+
 use resp::Reply;
 use talus::config::address::RPC_ABOVE;
 use tokio::net::{TcpListener, TcpStream};
@@ -92,13 +94,26 @@ fn proxy(port: u16) -> Runtime {
     runtime
 }
 
-#[test]
-fn a_leader_that_reaches_the_others_but_cannot_be_reached_hands_over() {
+/// The first node leads and reaches the others, but they cannot reach it any more.
+fn with_a_leader_behind_a_firewall(voters: usize) -> Cluster {
     let mut cluster = Cluster::start_with(1, &["--bind=127.0.0.1", "--advertise=127.0.0.2"]);
-    let proxies = [0, RPC_ABOVE].map(|above| proxy(cluster.nodes[0].port + above));
-    (0..2).for_each(|_| cluster.join(&[]));
-    cluster.wait_for("three voters", |it| it.voters() == 3);
-    assert_eq!(cluster.await_leader(), 0);
-    drop(proxies);
+    let _proxies = [0, RPC_ABOVE].map(|above| proxy(cluster.nodes[0].port + above));
+    (1..voters).for_each(|_| cluster.join(&[]));
+    cluster.wait_for("the votes", |it| it.voters() == voters);
+    assert_eq!(cluster.nodes[0].get("/v1/cluster")["leader"], 1);
+    cluster
+}
+
+#[test]
+fn a_leader_that_cannot_be_reached_hands_over() {
+    let cluster = with_a_leader_behind_a_firewall(3);
     cluster.wait_for("a write", |it| it.nodes[1].say("SET k v") == "OK");
+}
+
+#[test]
+fn a_leader_that_cannot_be_reached_leads_on_if_nobody_else_could_be_elected() {
+    let cluster = with_a_leader_behind_a_firewall(2);
+    let (node, term) = (&cluster.nodes[0], cluster.nodes[0].number("raft_term"));
+    std::thread::sleep(Duration::from_secs(6));
+    assert_eq!((node.say("SET k v"), node.number("raft_term")), ("OK".into(), term));
 }

@@ -3,6 +3,7 @@
 //! For consensus the first is enough. But the log that has grown during a long snapshot arrives in a moment and takes seconds
 //! to apply, and a member that reads or leads meanwhile keeps its clients waiting for as long.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
@@ -34,6 +35,11 @@ impl<S: StateMachine> Consensus<S> {
         {
             let first = self.shard().first_slot();
             tracing::warn!(first, "this node has handed over: it applies nothing; see its disk");
+            let stuck = Arc::clone(&self.probes().stuck);
+            tokio::spawn(async move {
+                let _ = watched.wait_for(|it| *it > applied).await;
+                drop(stuck);
+            });
         }
     }
 

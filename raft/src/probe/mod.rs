@@ -63,6 +63,8 @@ pub(crate) struct Probes {
     pub awake: Arc<()>,
     /// So does each that keeps more than its part of the log.
     pub hoarders: Arc<()>,
+    /// And each that has handed over because it applied nothing, until it does again.
+    pub stuck: Arc<()>,
     /// The housekeeping of all of them counts its periods from here.
     pub begun: Instant,
     /// How often a node has answered that had not for a while, or as another process.
@@ -124,6 +126,7 @@ impl Probes {
             led_by: Mutex::default(),
             awake: Arc::default(),
             hoarders: Arc::default(),
+            stuck: Arc::default(),
             begun: Instant::now(),
             arrivals: 0.into(),
             asks_all: false.into(),

@@ -6,6 +6,8 @@
 //! A leader that is silent may only be slow, and gets an election timeout after its lease. One that probes find gone gets
 //! none. That is as safe as any election: voters keep the lease, and are asked for a pre-vote first.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -77,9 +79,15 @@ impl<S: StateMachine> Consensus<S> {
         }
     }
 
+    /// Whether this node should lead nothing: it is drained, nobody reaches it, or one of its state machines is stuck.
+    pub fn is_unfit(&self) -> bool {
+        let is_stuck = Arc::strong_count(&self.probes().stuck) > 1;
+        self.is_drained(self.node()) || self.is_unreached() || is_stuck
+    }
+
     /// Whether this node reaches others, but none reaches it, as behind a firewall. Its heartbeats would keep it the leader,
     /// and nothing could be forwarded to it.
-    pub fn is_unreached(&self) -> bool {
+    fn is_unreached(&self) -> bool {
         self.probes().rounds_unasked.load(Ordering::Relaxed) > ROUNDS_UNASKED_MAX
     }
 
@@ -98,10 +106,19 @@ impl<S: StateMachine> Consensus<S> {
 
     /// The voter that should lead instead of the leader: it is there, has room, and comes first by its priority.
     pub fn successor(&self) -> Option<NodeId> {
+        // None could ask this node for its vote.
+        if self.is_unreached() && !self.glance(|it| self.are_others_a_majority(&it.voters)) {
+            return None;
+        }
         let leader = self.inner().status.borrow().leader;
         let roomy = self.voters_with(|room| room == Room::Enough).into_iter();
         let willing = roomy.filter(|id| Some(*id) != leader && self.priority_of(*id) != 0);
         // Who has just died is still counted as present, but has answered longer ago.
         willing.min_by_key(|id| (self.priority_of(*id), self.silence_of(*id)))
+    }
+
+    fn are_others_a_majority(&self, voters: &BTreeSet<NodeId>) -> bool {
+        let others = voters.iter().filter(|id| **id != self.node() && self.is_present(**id));
+        2 * others.count() > voters.len()
     }
 }

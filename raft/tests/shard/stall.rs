@@ -44,4 +44,5 @@ async fn a_leader_that_applies_nothing_hands_over() {
     stuck.list.lock().apply_takes = Duration::from_secs(600);
     drop(stuck.consensus.write("first".into()));
     assert_eq!(nodes[leader(&nodes).await].write("second").await, Ok(Some(2)));
+    eventually("it to want no lead", || stuck.consensus.is_unfit()).await;
 }
