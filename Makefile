@@ -21,7 +21,7 @@ TEST_PACKAGES  += prometheus prometheus-redis-exporter gettext-base chromium
 # The smoke suite needs the first two, all faults of the full one the rest.
 JEPSEN_PACKAGES := iproute2 nftables
 JEPSEN_FULL_PACKAGES := $(JEPSEN_PACKAGES) iptables strace e2fsprogs mount etcd-server redis-server
-BENCH_PACKAGES := redis-server redis-tools curl etcd-server etcd-client
+BENCH_PACKAGES := redis-server redis-tools curl etcd-server etcd-client strace
 # Clients for tests/clients.rs, which looks for them here. Node.js 18 of Debian 12 is enough for them.
 CLIENTS := $(abspath $(CARGO_TARGET_DIR)/..)/clients
 PYTHON_CLIENTS := redis==8.1.0 celery[redis]==5.7.0 kombu==5.7.0 rq==3.1.0 django==5.2.20 flask==3.1.3 \

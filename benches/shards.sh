@@ -2,7 +2,7 @@
 #
 # shellcheck shell=bash disable=SC2154,SC2317 # compare.sh has the variables, and calls rows by name
 
-all+=(shards shards-3 shards-idle shards-failover split-and-move)
+all+=(shards shards-3 shards-idle shards-failover disk-hang split-and-move)
 
 # N ARGUMENT...: talus cluster, at the node of that number
 cluster_at() { "$bin/talus" cluster "${@:2}" --url "http://127.0.0.1:$((port + 10 * $1 + 1))"; }
@@ -85,20 +85,54 @@ leads_keys() {
   fi
 }
 
-# Milliseconds from kill -9 of that node until another has written to all shards. The node is started again.
-without_a_node() {
-  local begin leader other
-  for leader in 0 1 2; do
-    ! leads_keys "$leader" || break
+# The number of that node.
+leader_of_keys() {
+  local n
+  for n in 0 1 2; do
+    ! leads_keys "$n" || break
   done
-  leads_keys "$leader"
-  other=$(((leader + 1) % 3))
-  begin=$EPOCHREALTIME
-  kill -9 "${pids[talus$leader]}"
-  until [ "$(redis-cli -p $((port + 10 * other)) mset $(seq 4000))" = OK ]; do :; done
+  leads_keys "$n" && echo "$n"
+}
+
+# N: milliseconds until the node after that of this number has written to all shards; it gives up after half a minute
+until_written_beside() {
+  local begin=$EPOCHREALTIME end=$((SECONDS + 30))
+  until [ "$(redis-cli -p $((port + 10 * (($1 + 1) % 3))) mset $(seq 4000))" = OK ] || ((SECONDS > end)); do :; done
   awk "BEGIN { print int(1000 * ($EPOCHREALTIME - $begin)) }"
+}
+
+# That time from kill -9 of the leader, which is started again.
+without_a_node() {
+  local leader
+  leader=$(leader_of_keys)
+  kill -9 "${pids[talus$leader]}"
+  until_written_beside "$leader"
   talus_node "$leader"
   await "talus$leader" cluster_at "$leader" health
+}
+
+# That time while no fsync of the leader ends.
+without_a_disk() {
+  local leader calls=fsync,fdatasync
+  leader=$(leader_of_keys)
+  strace -qqf -o /dev/null -p "${pids[talus$leader]}" -e trace=$calls -e inject=$calls:delay_exit=600s &
+  sleep 0.2
+  until_written_beside "$leader"
+  kill $!
+  await "talus$leader" cluster_at "$leader" health
+}
+
+row_disk-hang() {
+  local count _
+  three_talus
+  for count in 1 16; do
+    [ "$count" = 1 ] || split_into "$count" 0
+    for _ in $(seq "$rounds"); do
+      sleep 8
+      without_a_disk >>"$dir/hang.$count"
+    done
+    print_row "a write to all of $count resting shards while the disk of a leader hangs, ms" "$(median <"$dir/hang.$count")" – – –
+  done
 }
 
 row_shards-failover() {
