@@ -23,6 +23,7 @@ use openraft::raft::{
 use proto::node::v1 as wire;
 use proto::node::v1::consensus_client::ConsensusClient;
 use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep_until};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
@@ -42,7 +43,7 @@ use crate::snapshot::send::{self, SendError};
 use crate::snapshot::{Snapshot, SnapshotDir};
 use crate::speakers::Speakers;
 use crate::stage::{Meter, OnStage};
-use crate::types::{ClusterId, Node, NodeId, ShardId, Types, Vote};
+use crate::types::{ClusterId, LogId, Node, NodeId, ShardId, Types, Vote};
 use answers::{Answers, Unanswered, answers};
 pub(crate) use calls::Calls;
 
@@ -106,6 +107,7 @@ impl Network {
             logged: node.clone(),
             connection: None,
             heartbeats: Calls::default(),
+            last_empty: None,
             peers: self.peers.clone(),
             options: Arc::clone(&self.options),
             growth: Arc::clone(&self.growth),
@@ -140,6 +142,8 @@ pub(crate) struct Client {
     /// Where it was after so many moves of members.
     connection: Option<(u64, ConsensusClient<Channel>)>,
     heartbeats: Calls<wire::AppendRequest, Streaming<wire::AppendReply>>,
+    /// After which entry, and when, a stream last began without entries.
+    last_empty: Option<(Option<LogId>, Instant)>,
     peers: Peers,
     options: Arc<Options>,
     growth: Arc<Growth>,
@@ -240,6 +244,14 @@ impl Client {
         Ok(VoteResponse::new(vote, some_log_id_in(&reply.last_log_id), reply.granted))
     }
 
+    /// openraft opens a stream for each commit to a member that awaits its snapshot. One for each heartbeat is enough.
+    async fn pace_empty(&mut self, after: Option<LogId>) {
+        if let Some((_, last)) = self.last_empty.filter(|(before, _)| *before == after) {
+            sleep_until(last + Duration::from_millis(self.options.heartbeat_ms)).await;
+        }
+        self.last_empty = Some((after, Instant::now()));
+    }
+
     /// A stream of appends, answered in order.
     async fn stream<S: StateMachine>(
         &mut self,
@@ -247,8 +259,11 @@ impl Client {
     ) -> Result<Answers<S>, RPCError<Types<S>>> {
         // Only when there is something to send: else each shard that rests would try a dead member for ever.
         let mut input = input.peekable();
-        if std::pin::Pin::new(&mut input).peek().await.is_none() {
+        let Some(first) = std::pin::Pin::new(&mut input).peek().await else {
             return Ok(Box::pin(futures::stream::empty()));
+        };
+        if first.entries.is_empty() {
+            self.pace_empty(first.prev_log_id).await;
         }
         let patience = self.options.idle_timeout;
         let mut route = self.route::<S>(patience).await?;

@@ -1,5 +1,7 @@
 //! There is one move at a time, so none may stay in the plan that cannot end or is not wanted any more.
 
+use std::time::Instant;
+
 use serde_json::json;
 
 use crate::processes::{Cluster, Node};
@@ -108,4 +110,15 @@ fn a_split_waits_for_the_move_of_its_own_shard_only() {
     await_steady(&cluster, 6);
     assert_eq!(of_shard(receiver, "votes", 2048), Some(1.0));
     assert_eq!(sender.say("DBSIZE"), "160");
+}
+
+#[test]
+fn a_replica_that_awaits_its_data_is_not_told_of_each_write() {
+    let cluster = amid_a_long_move();
+    let (sender, begun) = (&cluster.nodes[0], Instant::now());
+    let (mut client, before) = (sender.client().unwrap(), sender.number("sync_partial_ok"));
+    (0..500).for_each(|_| assert!(!client.request(&["INCR", "b"]).unwrap().is_error()));
+    let streams = sender.number("sync_partial_ok") - before;
+    let heartbeats = begun.elapsed().as_millis() as u64 / 100;
+    assert!(streams <= heartbeats + 5, "{streams} in {heartbeats} heartbeats");
 }
