@@ -8,7 +8,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::{FutureExt, Stream, StreamExt, TryFutureExt};
+use futures::{FutureExt, Stream, StreamExt, TryFutureExt, stream};
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{
     NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable,
@@ -29,8 +29,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
 use crate::convert::{
-    entry_out, entry_size, log_id_in, required_vote, some_log_id_in, some_log_id_out, vote_in,
-    vote_out,
+    entry_out, log_id_in, required_vote, some_log_id_in, some_log_id_out, vote_in, vote_out,
 };
 use crate::greeting::greet;
 use crate::machine::StateMachine;
@@ -108,6 +107,7 @@ impl Network {
             connection: None,
             heartbeats: Calls::default(),
             last_empty: None,
+            last_stream: None,
             peers: self.peers.clone(),
             options: Arc::clone(&self.options),
             growth: Arc::clone(&self.growth),
@@ -144,6 +144,7 @@ pub(crate) struct Client {
     heartbeats: Calls<wire::AppendRequest, Streaming<wire::AppendReply>>,
     /// After which entry, and when, a stream last began without entries.
     last_empty: Option<(Option<LogId>, Instant)>,
+    last_stream: Option<Unanswered>,
     peers: Peers,
     options: Arc<Options>,
     growth: Arc<Growth>,
@@ -258,22 +259,38 @@ impl Client {
         input: impl Stream<Item = AppendEntriesRequest<Types<S>>> + Send + Unpin + 'static,
     ) -> Result<Answers<S>, RPCError<Types<S>>> {
         // Only when there is something to send: else each shard that rests would try a dead member for ever.
-        let mut input = input.peekable();
-        let Some(first) = std::pin::Pin::new(&mut input).peek().await else {
-            return Ok(Box::pin(futures::stream::empty()));
-        };
-        if first.entries.is_empty() {
+        let mut input = input.fuse();
+        let Some(first) = input.next().await else { return Ok(Box::pin(stream::empty())) };
+        let idle = self.last_stream.take().filter(Unanswered::was_idle);
+        let mut second = None;
+        if idle.as_ref().is_some_and(|last| last.has_told(&first)) {
+            // openraft begins each stream by telling the commit once more. That waits for news, or no stream would stay closed.
+            second = input.next().await;
+        } else if first.entries.is_empty() {
             self.pace_empty(first.prev_log_id).await;
         }
+        let input = stream::iter([first].into_iter().chain(second)).chain(input);
+        // To go on after a pause is not to take the log up.
+        let on_stage = idle.map_or_else(|| Arc::clone(&self.on_stage), |_| crate::unwatched());
+        // Boxed, or each idle member would hold room for it.
+        Box::pin(self.open(input, on_stage)).await
+    }
+
+    /// `on_stage` hears of the first answer.
+    async fn open<S: StateMachine>(
+        &mut self,
+        input: impl Stream<Item = AppendEntriesRequest<Types<S>>> + Send + Unpin + 'static,
+        on_stage: OnStage,
+    ) -> Result<Answers<S>, RPCError<Types<S>>> {
         let patience = self.options.idle_timeout;
         let mut route = self.route::<S>(patience).await?;
         let unanswered = Unanswered::new(Arc::clone(&self.growth), patience);
+        self.last_stream = Some(unanswered.clone());
         let (sent, speakers) = (unanswered.clone(), self.sender.speakers.clone());
         let meter = Meter(Arc::clone(&self.on_stage));
         let recency = Arc::clone(&self.sender.recency);
         let requests = read_ahead(input, Arc::clone(&self.sender.probes)).map(move |request| {
-            let after = request.prev_log_id.map_or(0, |id| id.index);
-            sent.push(after, request.entries.iter().map(entry_size).sum());
+            sent.push(&request);
             // If another process speaks for the member since, the one at this stream has to know.
             route.target_start = speakers.last(route.target);
             meter.sent(append_out(route.clone(), &request, &recency))
@@ -281,7 +298,7 @@ impl Client {
         let mut client = self.connected::<S>()?;
         let call = client.append(requests);
         let replies = self.call::<S, _>(RPCTypes::AppendEntries, patience, call).await?;
-        Ok(answers::<S>(replies, unanswered, Arc::clone(&self.on_stage)))
+        Ok(answers::<S>(replies, unanswered, on_stage))
     }
 }
 
@@ -346,13 +363,12 @@ impl<S: StateMachine> RaftNetworkV2<Types<S>> for Client {
         let message = append_out(route, &request, &self.sender.recency);
         let mut client = self.connected::<S>()?;
         let message = Meter(Arc::clone(&self.on_stage)).sent(message);
-        let mut calls = std::mem::take(&mut self.heartbeats);
-        let call = calls.call(self.target, message, |requests| client.append(requests));
+        let call = self.heartbeats.call(self.target, message, |requests| client.append(requests));
         let call = call.map_ok(tonic::Response::new);
         let reply = self.call::<S, _>(RPCTypes::AppendEntries, option.hard_ttl(), call).await?;
         // Any other answer ends a stream of appends.
-        if matches!(reply.outcome, Some(wire::append_reply::Outcome::Matched(_))) {
-            self.heartbeats = calls;
+        if !matches!(reply.outcome, Some(wire::append_reply::Outcome::Matched(_))) {
+            self.heartbeats.close();
         }
         append_result::<S>(reply)
     }

@@ -144,7 +144,7 @@ impl<S: StateMachine> Rounds<S> {
     async fn run(self, mut asks: mpsc::Receiver<Ask>) {
         let mut waiting = Vec::new();
         let mut failure = ReadError::NoLeader;
-        let mut calls = Indexes::default();
+        let calls = Indexes::default();
         loop {
             if waiting.is_empty() {
                 match asks.recv().await {
@@ -165,7 +165,7 @@ impl<S: StateMachine> Rounds<S> {
                 continue;
             }
             let begun = self.sender.recency.now();
-            match self.round(&mut waiting, &mut calls).await {
+            match self.round(&mut waiting, &calls).await {
                 Ok(found) => self.release(std::mem::take(&mut waiting), found, begun),
                 Err(ReadError::Stopped) => {
                     waiting.drain(..).for_each(|ask| ask.fail(ReadError::Stopped));
@@ -181,7 +181,7 @@ impl<S: StateMachine> Rounds<S> {
     }
 
     /// One attempt. Other nodes that asked a node which does not lead are told so.
-    async fn round(&self, waiting: &mut Vec<Ask>, calls: &mut Indexes) -> Result<Found, ReadError> {
+    async fn round(&self, waiting: &mut Vec<Ask>, calls: &Indexes) -> Result<Found, ReadError> {
         let leader = match self.as_leader().await {
             Round::Index(index) => return Ok(Found { index, has_led: self.votes() }),
             Round::Failed(error) => return Err(error),
@@ -222,12 +222,7 @@ impl<S: StateMachine> Rounds<S> {
         }
     }
 
-    async fn ask_leader(
-        &self,
-        id: NodeId,
-        node: &Node,
-        calls: &mut Indexes,
-    ) -> Result<u64, ReadError> {
+    async fn ask_leader(&self, id: NodeId, node: &Node, calls: &Indexes) -> Result<u64, ReadError> {
         if id == self.sender.node {
             // It was just elected, or is about to hand over.
             return Err(ReadError::NoLeader);

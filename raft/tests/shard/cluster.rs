@@ -197,3 +197,26 @@ async fn another_cluster_is_refused() {
     assert_eq!(theirs.consensus.status().last_log, 0, "nothing got through");
     assert_eq!(theirs.consensus.leader_silence(), None);
 }
+
+#[tokio::test]
+async fn the_stream_to_a_follower_is_closed_until_there_is_news() {
+    let idle_timeout = Duration::from_millis(500);
+    let mut nodes = three(Options { idle_timeout, ..Options::default() }).await;
+    let (leading, follower) = (nodes.remove(leader(&nodes).await), &nodes[0]);
+    // The middle one of several counts, since probes come and go.
+    let tasks_during = async |time: Duration| {
+        let mut counts = [0; 9];
+        for count in &mut counts {
+            tokio::time::sleep(time / 9).await;
+            *count = follower.tasks();
+        }
+        *counts.select_nth_unstable(4).1
+    };
+    for written in 1..=2 {
+        leading.write("news").await.expect("written");
+        eventually("the news", || follower.items().len() == written).await;
+        let busy = tasks_during(idle_timeout / 5).await;
+        tokio::time::sleep(3 * idle_timeout).await;
+        assert!(tasks_during(3 * idle_timeout).await < busy);
+    }
+}

@@ -130,6 +130,11 @@ impl TestNode {
         info(self.disk.address)
     }
 
+    /// How many tasks it has, some for each stream.
+    pub fn tasks(&self) -> usize {
+        self.runtime.as_ref().map_or(0, |runtime| runtime.metrics().num_alive_tasks())
+    }
+
     pub fn items(&self) -> Vec<Bytes> {
         self.list.lock().items.clone()
     }
