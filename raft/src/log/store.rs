@@ -9,6 +9,7 @@ use std::fmt::{self, Debug};
 use std::io;
 use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
@@ -22,7 +23,7 @@ use super::shard::{Batch, Shard};
 use super::{OnAppend, Result, Wal};
 use crate::beside::blocking;
 use crate::mutant::Mutant;
-use crate::types::{Command, Entry, LeaderId, LogId, Node, NodeId, Payload, Vote};
+use crate::types::{Command, Entry, LeaderId, LogId, Node, NodeId, Payload, ShardId, Vote};
 
 /// The type configurations a [`ShardLog`] serves: any with our entries and votes.
 pub trait LogTypes:
@@ -98,6 +99,20 @@ impl ShardLog {
     }
 }
 
+/// Shards get their entries together, and the first must not begin a sync that the others just miss. This waits for the tasks
+/// that are ready now; [`tokio::task::yield_now`] would also wait for all that those make ready.
+async fn let_others_append() {
+    let mut has_waited = false;
+    let once = |context: &mut Context<'_>| match std::mem::replace(&mut has_waited, true) {
+        true => Poll::Ready(()),
+        false => {
+            context.waker().wake_by_ref();
+            Poll::Pending
+        }
+    };
+    std::future::poll_fn(once).await;
+}
+
 /// Sends the news of a record to whoever waits for it.
 fn told() -> (Done, oneshot::Receiver<Result<()>>) {
     let (sender, durable) = oneshot::channel();
@@ -158,6 +173,9 @@ impl<C: LogTypes> RaftLogStorage<C> for ShardLog {
         let supersedes = matches!(callback, IOFlushed::Notify(_)).then(|| shard.id());
         let done = Box::new(|result: Result<()>| callback.io_completed(result.map_err(Into::into)));
         shard.append(writer, batch, Waiter { supersedes, urgent: true, done })?;
+        if shard.id() != ShardId::SYSTEM.0 {
+            let_others_append().await;
+        }
         match self.in_place {
             true => writer.write_in_place(),
             false => writer.wake(),
@@ -331,7 +349,6 @@ mod tests {
 
     use super::*;
     use crate::log::{LogWork, WalOptions};
-    use crate::types::ShardId;
 
     #[test]
     fn what_becomes_durable_during_a_look_is_not_missed() {
