@@ -69,10 +69,10 @@ enum Stage {
 }
 
 impl Pool {
-    /// It leaves one core to consensus and clients.
+    /// A thread for each core. With one less, a core is idle whenever clients wait for the shards to apply.
     pub fn for_this_machine() -> Arc<Self> {
         let cores = thread::available_parallelism().map_or(1, usize::from);
-        Self::new((cores - 1).max(1), PATIENCE, IDLE)
+        Self::new(cores, PATIENCE, IDLE)
     }
 
     fn new(width: usize, patience: Duration, idle: Duration) -> Arc<Self> {
