@@ -7,6 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use proto::node::v1::SnapshotFile;
 
 use super::Manifest;
@@ -165,14 +166,18 @@ pub fn remove_soon(dir: PathBuf) {
 fn remove_gently(dir: &Path) -> io::Result<()> {
     // What this leaves is removed below, or the reason is told there.
     for path in fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path()) {
-        let begun = Instant::now();
-        match fs::remove_file(&path) {
-            Ok(()) => std::thread::sleep(begun.elapsed() * REST_PER_REMOVAL),
-            Err(error) if error.kind() == io::ErrorKind::IsADirectory => remove_gently(&path)?,
-            Err(_) => {}
+        if remove_and_rest(&path).is_err_and(|error| error.kind() == io::ErrorKind::IsADirectory) {
+            remove_gently(&path)?;
         }
     }
     remove_if_there(dir)
+}
+
+/// One file of the process at a time: a split leaves several directories at once, which would fill each other's rests.
+fn remove_and_rest(file: &Path) -> io::Result<()> {
+    static TURN: Mutex<()> = Mutex::new(());
+    let (_turn, begun) = (TURN.lock(), Instant::now());
+    fs::remove_file(file).map(|()| std::thread::sleep(begun.elapsed() * REST_PER_REMOVAL))
 }
 
 pub(super) fn invalid(what: &str) -> io::Error {
