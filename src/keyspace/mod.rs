@@ -26,6 +26,7 @@ pub mod split;
 mod tests;
 pub mod users;
 
+use std::cell::RefCell;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -52,6 +53,11 @@ use sessions::{Admission, Sessions};
 /// So many changes are worth a commit of their own: their clients are answered, and ask again, while the next
 /// entries are applied.
 const ENOUGH_CHANGES: usize = 64;
+
+thread_local! {
+    /// Not a shard's own: its spare lists stay warm from one shard to the next, and an idle one keeps none.
+    static DECODER: RefCell<EntryDecoder> = RefCell::default();
+}
 
 /// What became of one batch of an entry.
 #[derive(Debug, Clone, PartialEq)]
@@ -81,7 +87,6 @@ pub struct Keyspace {
     /// Whether a migration runs, as its row says.
     is_following: bool,
     home: Home,
-    decoder: EntryDecoder,
     observer: Option<Arc<dyn Observer>>,
     /// Those of the entries that are being applied.
     attempts: Vec<Attempt>,
@@ -125,7 +130,6 @@ impl Keyspace {
             users,
             is_following,
             home,
-            decoder: EntryDecoder::default(),
             observer: None,
             attempts: Vec::new(),
             callers: Vec::new(),
@@ -203,7 +207,7 @@ impl Keyspace {
         hurry: Hurry,
     ) -> io::Result<(Outcome, f64)> {
         let Some(command) = &entry.command else { return Ok((Vec::new(), 0.0)) };
-        let decoded = self.decoder.decode(command).map_err(io::Error::other)?;
+        let decoded = DECODER.with_borrow_mut(|it| it.decode(command)).map_err(io::Error::other)?;
         level::rise(txn, decoded.level)?;
         txn.set_entry(entry.index, broken::log_time(&decoded), decoded.seed);
         let Entry { lacks_replicas, is_full, lacks_room, .. } = decoded;
@@ -222,7 +226,7 @@ impl Keyspace {
             outcome.push(self.apply_batch(txn, batch, &mut budget, items_before)?);
             items_before += batch.items.len() as u64;
         }
-        self.decoder.recycle(decoded);
+        DECODER.with_borrow_mut(|it| it.recycle(decoded));
         if txn.records_effects() {
             std::mem::take(&mut self.recorder).end_entry(txn).map_err(fault)?;
         }
@@ -264,7 +268,7 @@ impl Keyspace {
             if number % PREFETCHED_MAX == 0 {
                 prefetch(txn, &batch.items[number..]);
             }
-            if is_split && let Err(beyond) = placement::check_address(&txn.view(), item) {
+            if is_split && let Err(beyond) = placement::check_address(txn.slots(), item) {
                 replies.push(Reply::Error(beyond));
                 continue;
             }
@@ -388,7 +392,7 @@ fn apply_item(
 
 fn carry_out(txn: &mut Txn<'_>, item: &Item, users: &mut Arc<Users>) -> commands::Result<Reply> {
     if txn.is_split() {
-        placement::check_whole(&txn.view(), item)?;
+        placement::check_whole(txn.slots(), item)?;
     }
     if let Some(change) = users::change_in(item) {
         *users = Arc::new(users::change(txn, users, change)?);

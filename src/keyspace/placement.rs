@@ -7,6 +7,8 @@
 //! * [`ReplyError::Beyond`] and `CROSSSLOT` leave nothing behind.
 //! * An item is sent on only as a whole, and before its session is asked: a child has the sessions of its parent.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use proto::log::v1::Item;
 use resp::{Reply, ReplyError};
@@ -71,8 +73,8 @@ fn commands_of(item: &Item) -> impl Iterator<Item = (&'static Command, &[Bytes])
 ///
 /// # Errors
 /// Where the next shard begins.
-pub fn check_address(view: &View<'_>, item: &Item) -> Result<(), ReplyError> {
-    let end = view.slots().end;
+pub fn check_address(own: Range<u16>, item: &Item) -> Result<(), ReplyError> {
+    let end = own.end;
     if sole_slot(item).is_some_and(|slot| slot < end) {
         return Ok(());
     }
@@ -90,8 +92,7 @@ pub fn check_address(view: &View<'_>, item: &Item) -> Result<(), ReplyError> {
 ///
 /// # Errors
 /// What its client is told.
-pub fn check_whole(view: &View<'_>, item: &Item) -> Result<(), ReplyError> {
-    let own = view.slots();
+pub fn check_whole(own: Range<u16>, item: &Item) -> Result<(), ReplyError> {
     if sole_slot(item).is_some_and(|slot| own.contains(&slot)) {
         return Ok(());
     }
@@ -114,7 +115,7 @@ pub fn check(view: &View<'_>, item: &Item) -> Result<(), ReplyError> {
     if !view.is_split() {
         return Ok(());
     }
-    check_address(view, item).and_then(|()| check_whole(view, item))
+    check_address(view.slots(), item).and_then(|()| check_whole(view.slots(), item))
 }
 
 /// The reply to a part tells where the next shard begins.

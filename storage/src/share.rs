@@ -148,6 +148,11 @@ impl View<'_> {
 }
 
 impl Txn<'_> {
+    /// See [`Store::slots`].
+    pub fn slots(&self) -> Range<u16> {
+        self.state.root.slots()
+    }
+
     /// See [`Store::is_split`].
     pub fn is_split(&self) -> bool {
         self.state.root.share.is_some()
