@@ -97,6 +97,8 @@ mod shards_limits;
 mod shards_outages;
 #[path = "cluster/shards_plan.rs"]
 mod shards_plan;
+#[path = "cluster/shards_rounds.rs"]
+mod shards_rounds;
 #[path = "cluster/sources.rs"]
 mod sources;
 #[path = "cluster/stats.rs"]

@@ -7,7 +7,8 @@
 //! ```
 //! Commands that wait together travel as one batch; batches are numbered and stay in the outbox
 //! until they are answered. When the leader changes, they are sent again in the same order; the
-//! replicated sessions (see [`crate::keyspace`]) see to it that each is applied once.
+//! replicated sessions (see [`crate::keyspace`]) see to it that each is applied once. Pipelines that
+//! concern several shards set out in [`Rounds`].
 //!
 //! Invariants
 //! * Batches are sent in the order of their numbers, each naming the one before it.
@@ -20,6 +21,7 @@ mod link;
 mod outbox;
 mod packer;
 mod replies;
+mod rounds;
 mod service;
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -47,6 +49,7 @@ pub use broadcast::Broadcast;
 pub use outbox::uncertain;
 pub use packer::{Hold, Packer, PackerLimits};
 pub use replies::Awaited;
+pub use rounds::Rounds;
 pub use service::{ForwardStream, serve_forward};
 
 /// What a client hears when nothing is written here because the node is about to change clusters.
@@ -54,6 +57,10 @@ const CLOSED: &str = "this node is about to follow another one; nothing was writ
 
 /// So many commands are worth an entry of their own: while they are logged and applied, the next ones are read.
 const ENOUGH_COMMANDS: usize = 192;
+
+/// How long commands may wait for the entry before theirs. Longer than an entry takes on a fast
+/// network and disk, short beside what it takes on a slow one.
+const GATHER_MAX: Duration = Duration::from_millis(5);
 
 /// Limits of the writes that wait on this node.
 #[derive(Debug, Clone, Copy)]
@@ -155,10 +162,36 @@ impl Router {
         replies: Awaited,
         trace: Option<&Parent>,
     ) {
-        self.inner.accept(items, replies, trace);
+        let mut outbox = self.inner.outbox.lock();
+        outbox.is_held = false;
+        self.inner.accept(&mut outbox, items, replies, trace);
+        drop(outbox);
         if !self.inner.is_due.swap(true, Ordering::AcqRel) {
             self.inner.home().spawn(send_soon(Arc::clone(&self.inner)));
         }
+    }
+
+    /// The same for a part of a [round](Rounds). Returns whether it begins to hold, and so has to be [released](Self::release).
+    fn hold<'i>(
+        &self,
+        items: impl IntoIterator<Item = &'i Item>,
+        replies: Awaited,
+        trace: Option<&Parent>,
+    ) -> bool {
+        let mut outbox = self.inner.outbox.lock();
+        // Otherwise it goes with what waits already, held or not.
+        let begins = outbox.waiting_commands() == 0;
+        outbox.is_held |= begins;
+        self.inner.accept(&mut outbox, items, replies, trace);
+        begins
+    }
+
+    /// Sends what it holds. That has waited for the entry before it already.
+    fn release(&self) {
+        let mut outbox = self.inner.outbox.lock();
+        outbox.is_held = false;
+        self.inner.pump(&mut outbox);
+        self.inner.packer.load().iter().for_each(|packer| packer.gather_no_more());
     }
 
     /// Takes no more writes, and returns when those that it has taken are answered.
@@ -172,6 +205,15 @@ impl Router {
     /// Takes writes again.
     pub fn reopen(&self) {
         self.inner.is_closed.store(false, Ordering::Relaxed);
+    }
+
+    /// Closes the stream to the leader and frees its buffers, unless it has been used a moment ago.
+    pub fn shrink_if_idle(&self) {
+        let mut outbox = self.inner.outbox.lock();
+        if !self.inner.is_timed.load(Ordering::Relaxed) {
+            outbox.shrink();
+            *self.inner.link.lock() = None;
+        }
     }
 
     /// Bytes of commands that wait or are unanswered.
@@ -209,12 +251,12 @@ impl Inner {
 
     fn accept<'i>(
         self: &Arc<Self>,
+        outbox: &mut Outbox,
         items: impl IntoIterator<Item = &'i Item>,
         replies: Awaited,
         trace: Option<&Parent>,
     ) {
-        // Locked first: whoever closes the router and finds the outbox empty knows that it stays so.
-        let mut outbox = self.outbox.lock();
+        // Under the lock: whoever closes the router and finds the outbox empty knows that it stays so.
         if self.is_closed.load(Ordering::Relaxed) {
             return replies.fail(&ReplyError::ClusterDown(CLOSED.into()));
         }
@@ -228,7 +270,7 @@ impl Inner {
             outbox.route_to(term, leader);
         }
         if outbox.waiting_commands() >= ENOUGH_COMMANDS {
-            self.pump(&mut outbox);
+            self.pump(outbox);
         }
     }
 

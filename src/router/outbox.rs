@@ -92,6 +92,8 @@ pub struct Outbox {
     waiting: BytesMut,
     waiting_tickets: VecDeque<Ticket>,
     waiting_commands: usize,
+    /// What waits belongs to a [round](super::Rounds) that has not set out.
+    pub is_held: bool,
     flights: VecDeque<Flight>,
     flying_bytes: usize,
     last_sequence: u64,
@@ -111,6 +113,7 @@ impl Outbox {
             waiting: BytesMut::new(),
             waiting_tickets: VecDeque::new(),
             waiting_commands: 0,
+            is_held: false,
             flights: VecDeque::new(),
             flying_bytes: 0,
             last_sequence: 0,
@@ -201,7 +204,7 @@ impl Outbox {
     /// Makes a batch of what waits, if another one may fly.
     fn board(&mut self) {
         let full = self.flights.len() >= self.limits.batches_in_flight_max;
-        if full || self.waiting_tickets.is_empty() {
+        if full || self.is_held || self.waiting_tickets.is_empty() {
             return;
         }
         self.last_sequence += 1;
@@ -311,6 +314,14 @@ impl Outbox {
         self.epoch += 1;
         self.term = term;
         self.route = route;
+    }
+
+    /// Gives back the room of its largest batches. What is sent next has a new epoch.
+    pub fn shrink(&mut self) {
+        self.waiting = BytesMut::from(&self.waiting[..]);
+        self.waiting_tickets.shrink_to_fit();
+        self.flights.shrink_to_fit();
+        self.lost(self.epoch);
     }
 
     /// True while nothing can be sent although something waits.
@@ -439,5 +450,29 @@ mod tests {
         assert!(outbox.depart(shipment.sequence, shipment.epoch));
         outbox.complete(shipment.sequence, shipment.epoch, Verdict::NotLeader);
         assert_eq!(expired(&mut outbox, answer), no_leader().to_string());
+    }
+
+    #[test]
+    fn what_is_held_stays_although_an_answer_makes_room() {
+        let mut outbox = outbox();
+        let (_answer, first) = send(&mut outbox);
+        outbox.is_held = true;
+        outbox.accept(&[Item::default()], Awaited::new(1).0, None);
+        outbox.complete(first.sequence, first.epoch, Verdict::Replies(vec![Reply::OK]));
+        assert!(outbox.next_shipment().is_none());
+        outbox.is_held = false;
+        assert_eq!(outbox.next_shipment().map(|it| it.sequence), Some(2));
+    }
+
+    #[test]
+    fn the_end_of_a_stream_that_was_idle_does_not_concern_the_next() {
+        let mut outbox = outbox();
+        let (_answer, first) = send(&mut outbox);
+        outbox.complete(first.sequence, first.epoch, Verdict::Replies(vec![Reply::OK]));
+        outbox.shrink();
+        outbox.route_to(1, Some(2));
+        let (_answer, second) = send(&mut outbox);
+        outbox.lost(first.epoch);
+        assert!(outbox.depart(second.sequence, second.epoch));
     }
 }

@@ -24,7 +24,7 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use super::outbox::Verdict;
-use super::{ENOUGH_COMMANDS, Inner};
+use super::{ENOUGH_COMMANDS, GATHER_MAX, Inner};
 use crate::clock::LogClock;
 use crate::keyspace::{BatchOutcome, Keyspace, Outcome, encode_replies};
 use crate::telemetry::traces::{Parent, Span};
@@ -92,6 +92,8 @@ struct State {
     waiting: VecDeque<Waiting>,
     waiting_bytes: usize,
     waiting_commands: usize,
+    /// What waits is not to wait for more.
+    is_gathered: bool,
     in_flight: usize,
     row_steps: u64,
     restrictions: Restrictions,
@@ -99,10 +101,6 @@ struct State {
     /// A timer is set that pumps.
     timer: bool,
 }
-
-/// How long commands may wait for the entry before theirs. Longer than an entry takes on a fast
-/// network and disk, short beside what it takes on a slow one.
-const GATHER_MAX: Duration = Duration::from_millis(5);
 
 /// Nobody keeps writes waiting for longer than this.
 const HOLD_MAX: Duration = Duration::from_secs(2);
@@ -197,6 +195,13 @@ impl Packer {
         self.pump(&mut state);
     }
 
+    /// Has what waits now proposed without waiting for more.
+    pub(super) fn gather_no_more(&self) {
+        let mut state = self.inner.state.lock();
+        state.is_gathered = !state.waiting.is_empty();
+        self.pump(&mut state);
+    }
+
     /// Ends a hold when the voters have heard that their leader rests no more.
     fn await_quorum(&self, number: u64) {
         let hold = Hold { packer: self.clone(), number };
@@ -245,7 +250,7 @@ impl Packer {
             && state.in_flight < self.inner.limits.entries_in_flight_max
         {
             let early = (oldest.since + GATHER_MAX).saturating_duration_since(Instant::now());
-            let are_few = state.waiting_commands < ENOUGH_COMMANDS;
+            let are_few = state.waiting_commands < ENOUGH_COMMANDS && !state.is_gathered;
             // Where rows come from files, one entry is logged while the one before is applied.
             let is_busy = state.in_flight > usize::from(state.row_steps > 0);
             if is_busy && are_few && !early.is_zero() {
@@ -388,6 +393,7 @@ impl State {
             entry.put(batch);
             waiters.push(done);
         }
+        self.is_gathered &= !self.waiting.is_empty();
         (entry.freeze(), waiters, spans)
     }
 }

@@ -109,6 +109,23 @@ fn a_pipeline_waits_only_once_for_a_shard_that_is_down() {
 }
 
 #[test]
+fn a_pipeline_that_waits_for_a_shard_that_is_down_holds_up_no_other() {
+    let cluster = with_a_shard_down();
+    let node = &cluster.nodes[0];
+    node.expect(&["split", "--at", "12288", "--no-wait"], 0, &[]);
+    cluster.wait_for("the split", |_| of_shard(node, "votes", 12288).is_some());
+    let [mut stuck, mut free] = [(); 2].map(|()| node.client().unwrap());
+    let both = |other| [vec!["INCR", "a"], vec!["INCR", other]];
+    free.pipeline(&both("d")).unwrap();
+    std::thread::scope(|scope| {
+        let waiting = scope.spawn(|| stuck.pipeline(&both("b")).unwrap());
+        cluster.wait_for("its first part", |_| node.say("GET a") == "2");
+        assert_eq!(free.pipeline(&both("d")).unwrap(), [3, 2].map(Reply::Integer));
+        assert!(!waiting.is_finished());
+    });
+}
+
+#[test]
 fn a_shard_that_is_down_does_not_keep_waking_the_waiters_of_another() {
     let cluster = with_a_shard_down();
     let applied = || of_shard(&cluster.nodes[0], "applied_index", 8192).unwrap();

@@ -44,6 +44,10 @@ pub(in crate::server) struct Groups<'s> {
 }
 
 impl Groups<'_> {
+    fn are_several(&self) -> bool {
+        self.shards.first() != self.shards.last()
+    }
+
     /// Each shard with its places, which keep their order.
     pub fn iter(&self) -> impl Iterator<Item = (&Route, &[usize])> + Send {
         let mut rest = &self.places[..];
@@ -118,8 +122,8 @@ impl Shards {
         while !open.is_empty() {
             let groups = self.group(open.drain(..), |at| slots[at]);
             let answers = match way {
-                Way::Log(trace) => self.submit(&groups, items, trace).await,
-                Way::Read(..) => {
+                Way::Log(trace) if groups.are_several() => self.submit(&groups, items, trace).await,
+                _ => {
                     let sent = join_all(groups.iter().map(|(route, places)| {
                         self.send(way, route, places.iter().map(|at| &items[*at]).collect())
                     }));
@@ -148,23 +152,22 @@ impl Shards {
         Groups { system: &self.system_route, routes, places, shards }
     }
 
-    /// Hands each shard its writes. The replies are in the order of the groups.
-    fn submit(
+    /// Hands each shard its writes, in one round. The replies are in the order of the groups.
+    async fn submit(
         &self,
         groups: &Groups<'_>,
         items: &[Item],
         trace: Option<&Parent>,
-    ) -> impl Future<Output = Vec<Reply>> + use<> {
-        let (mut awaited, replies) = Awaited::new(groups.places.len());
-        match self.system.serves() {
-            Ok(()) => groups.iter().for_each(|(route, places)| {
-                route.count(places.len());
-                let part = awaited.split_to(places.len());
-                route.router.submit(places.iter().map(|at| &items[*at]), part, trace);
-            }),
-            Err(error) => awaited.fail(&error),
+    ) -> Vec<Reply> {
+        let count = groups.places.len();
+        if let Err(error) = self.system.serves() {
+            return vec![error.into(); count];
         }
-        replies
+        let parts = groups.iter().map(|(route, places)| {
+            route.count(places.len());
+            (&route.router, places.iter().map(|at| &items[*at]))
+        });
+        self.rounds.submit(count, parts, trace).await
     }
 
     async fn send(&self, way: Way<'_>, route: &Route, items: Vec<&Item>) -> Vec<Reply> {

@@ -35,7 +35,7 @@ use tonic::transport::Channel;
 use super::{Observers, Replica};
 use crate::config::Live;
 use crate::keyspace::shard::Common;
-use crate::router::Router;
+use crate::router::{Rounds, Router};
 pub(super) use dispatch::Way;
 pub use jobs::Jobs;
 use map::Map;
@@ -55,6 +55,7 @@ pub struct Shards {
     routes: ArcSwap<Vec<Arc<Route>>>,
     /// Held while routes are added.
     routers: Mutex<Routers>,
+    rounds: Rounds,
     map: ArcSwap<Map>,
     /// What was read last of the system shard, and at which index.
     read: Mutex<(u64, Arc<Common>)>,
@@ -106,6 +107,7 @@ impl Shards {
             system_route,
             routes,
             routers: Mutex::new(routers),
+            rounds: Rounds::default(),
             map,
             read,
             measured,

@@ -1,0 +1,59 @@
+//! Pipelines that are cut among shards set out together, and each keeps its order.
+
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::thread;
+
+use resp::Reply;
+use resp::client::Client;
+
+use crate::processes::Cluster;
+use crate::shards::{QUARTERS, await_steady};
+
+#[test]
+fn a_pipeline_over_all_shards_takes_one_sync() {
+    const PIPELINES: u64 = 200;
+    let args = ["--shards=4", "--set=raft.threads=1", "--set=server.io_threads=1"];
+    let cluster = Cluster::start_with(1, &args);
+    await_steady(&cluster, 4);
+    let (node, pipeline) = (&cluster.nodes[0], QUARTERS.map(|key| vec!["INCR", key]));
+    let (mut client, before) = (node.client().unwrap(), node.number("log_syncs"));
+    for count in 1..=PIPELINES as i64 {
+        assert_eq!(client.pipeline(&pipeline).unwrap(), vec![Reply::Integer(count); 4]);
+    }
+    let syncs = node.number("log_syncs") - before;
+    assert!(syncs < PIPELINES * 11 / 10, "{syncs}");
+}
+
+/// Counts on keys of its own until it is told to stop: in pipelines over so many quarters of the slots, several times each.
+fn count(mut client: Client, name: usize, quarters: usize, stops: &AtomicBool) {
+    let incr = |tag| vec!["INCR".to_owned(), format!("{{{tag}}}{name}")];
+    let pipeline = Vec::from_iter(QUARTERS[..quarters].repeat(5).into_iter().map(incr));
+    for before in (0..).step_by(5).take_while(|_| !stops.load(Relaxed)) {
+        let counts = (1..=5).flat_map(|more| vec![Reply::Integer(before + more); quarters]);
+        assert_eq!(client.pipeline(&pipeline).unwrap(), Vec::from_iter(counts));
+    }
+}
+
+#[test]
+fn pipelines_count_in_order_and_once_while_shards_split_and_a_leader_dies() {
+    let mut cluster = Cluster::start(3);
+    let (stops, pause) = (AtomicBool::new(false), std::time::Duration::from_secs(1));
+    let clients = Vec::from_iter((0..24).map(|at| cluster.nodes[1 + at % 2].client().unwrap()));
+    thread::scope(|scope| {
+        for (name, client) in clients.into_iter().enumerate() {
+            let stops = &stops;
+            scope.spawn(move || count(client, name, 1 + name / 6, stops));
+        }
+        let faults = scope.spawn(|| {
+            cluster.nodes[0].expect(&["split", "--shards", "4"], 0, &[]);
+            thread::sleep(pause);
+            cluster.nodes[0].kill();
+            thread::sleep(3 * pause);
+        });
+        let ended = faults.join();
+        stops.store(true, Relaxed);
+        ended.unwrap();
+    });
+    cluster.nodes[0].restart();
+    cluster.assert_equal_digests();
+}
