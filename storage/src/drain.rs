@@ -22,6 +22,7 @@ use crate::core::{Core, Counters, Frozen, Published};
 use crate::error::{Fault, Result};
 use crate::layout::{ROOT_KEY, space_in};
 use crate::options::Options;
+use crate::overlay::Overlay;
 use crate::prefetch::ROW_BYTES;
 use crate::rocks::Rocks;
 use crate::row::{Column, Row};
@@ -271,7 +272,8 @@ impl Core {
     fn free_tables(&self) {
         let mut spare = self.drain.lock();
         *spare = Dirty::default();
-        let _no_transaction = self.writer.lock();
+        let mut overlay = self.writer.lock();
+        *overlay = Overlay::default();
         let mut published = self.published.write();
         if published.active.is_empty() {
             published.active = Dirty::default();

@@ -240,6 +240,7 @@ impl Index {
     pub(super) fn uncache(&mut self, durable: Position) {
         self.evict(0, durable);
         self.cache.entries.shrink_to_fit();
+        self.slots.shrink_to_fit();
     }
 
     fn count(&mut self, place: Place) {

@@ -1,5 +1,5 @@
 //! [Suspends](storage::Store::suspend) the stores of shards with data that have not needed their files for `shards.suspend_after_ms`,
-//! and drops their logs from memory.
+//! and drops their logs from memory. Routers that are idle free their buffers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use raft::Room;
 use crate::clock::now;
 use crate::fault::fatal;
 use crate::identity::Roster;
-use crate::server::{Replica, Server};
+use crate::server::{Replica, Server, Shards};
 
 /// A change of the setting is noticed in this time.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
@@ -23,19 +23,36 @@ pub(super) async fn run(server: Arc<Server>) {
             tokio::time::sleep(period().clamp(super::PERIOD, PAUSE_MAX)).await;
         }
         let shards = server.shards.load_full();
-        for replica in shards.routes().iter().filter_map(|route| route.replica()) {
-            if shards.system.consensus.room() == Room::Enough {
-                suspend_if_unused(&replica).await;
-            }
+        shards.routes().iter().for_each(|route| route.router.shrink_if_idle());
+        let replicas = Vec::from_iter(shards.routes().iter().filter_map(|route| route.replica()));
+        let open = suspend_unused(&shards, replicas).await;
+        if !open.is_empty() {
+            // The flush before the closing may have set off a compaction.
+            tokio::time::sleep(period().min(PAUSE_MAX)).await;
+            suspend_unused(&shards, open).await;
         }
     }
 }
 
-async fn suspend_if_unused(replica: &Replica) {
-    let (store, consensus) = (replica.current.load_full(), &replica.consensus);
-    if !store.take_was_used() && !store.is_suspended() && !store.has_foreign_rows() {
-        replica.wal.uncache(Roster::log_of(consensus.shard(), consensus.node()));
-        let suspend = move || store.suspend().unwrap_or_else(|fault| fatal(&fault));
-        let _ = tokio::task::spawn_blocking(suspend).await;
+/// One at a time. Returns those that are unused, and open all the same.
+async fn suspend_unused(shards: &Shards, replicas: Vec<Arc<Replica>>) -> Vec<Arc<Replica>> {
+    let mut open = Vec::new();
+    for replica in replicas {
+        let (store, has_room) =
+            (replica.current.load_full(), shards.system.consensus.room() == Room::Enough);
+        if has_room && !store.take_was_used() && !store.is_suspended() && !store.has_foreign_rows()
+        {
+            replica
+                .wal
+                .uncache(Roster::log_of(replica.consensus.shard(), replica.consensus.node()));
+            let stays_open = tokio::task::spawn_blocking(move || {
+                store.suspend().unwrap_or_else(|fault| fatal(&fault));
+                // The attempt is no use of it.
+                store.take_was_used();
+                !store.is_suspended()
+            });
+            open.extend(stays_open.await.unwrap_or(false).then_some(replica));
+        }
     }
+    open
 }
