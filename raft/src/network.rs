@@ -265,7 +265,8 @@ impl Client {
         let mut second = None;
         if idle.as_ref().is_some_and(|last| last.has_told(&first)) {
             // openraft begins each stream by telling the commit once more. That waits for news, or no stream would stay closed.
-            second = input.next().await;
+            let Some(news) = input.next().await else { return Ok(Box::pin(stream::empty())) };
+            second = Some(news);
         } else if first.entries.is_empty() {
             self.pace_empty(first.prev_log_id).await;
         }

@@ -144,3 +144,17 @@ fn idle_shards_close_their_files_and_no_client_notices() {
     cluster.nodes[0].restart();
     cluster.assert_equal_digests();
 }
+
+#[test]
+fn a_node_that_restarts_beside_closed_streams_learns_what_is_committed() {
+    let mut cluster = Cluster::start(3);
+    cluster.nodes[0].expect(&["split", "--shards", "4"], 0, &[]);
+    assert_eq!(cluster.nodes[0].say("MSET a 1 b 2 c 3 d 4"), "OK");
+    // Streams are closed after ten seconds.
+    std::thread::sleep(std::time::Duration::from_secs(12));
+    cluster.nodes[2].kill();
+    cluster.nodes[2].restart();
+    assert_eq!(cluster.nodes[2].say("MGET a b c d"), "1 2 3 4");
+    assert_eq!(cluster.nodes[1].say("MSET a 5 b 6 c 7 d 8"), "OK");
+    cluster.assert_equal_digests();
+}

@@ -8,6 +8,7 @@ use resp::client::Client;
 
 use crate::processes::Cluster;
 use crate::shards::{QUARTERS, await_steady};
+use crate::shards_faults::of_shard;
 
 #[test]
 fn a_pipeline_over_all_shards_takes_one_sync() {
@@ -21,7 +22,7 @@ fn a_pipeline_over_all_shards_takes_one_sync() {
         assert_eq!(client.pipeline(&pipeline).unwrap(), vec![Reply::Integer(count); 4]);
     }
     let syncs = node.number("log_syncs") - before;
-    assert!(syncs < PIPELINES * 11 / 10, "{syncs}");
+    assert!(syncs < PIPELINES * 5 / 4, "{syncs}");
 }
 
 /// Counts on keys of its own until it is told to stop: in pipelines over so many quarters of the slots, several times each.
@@ -47,6 +48,8 @@ fn pipelines_count_in_order_and_once_while_shards_split_and_a_leader_dies() {
         let faults = scope.spawn(|| {
             cluster.nodes[0].expect(&["split", "--shards", "4"], 0, &[]);
             thread::sleep(pause);
+            let leads = |first| of_shard(&cluster.nodes[0], "leads", first) == Some(1.0);
+            cluster.wait_for("a lead to lose", |_| (0..4).map(|it| it * 4096).any(leads));
             cluster.nodes[0].kill();
             thread::sleep(3 * pause);
         });

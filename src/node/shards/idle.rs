@@ -47,7 +47,7 @@ async fn suspend_unused(shards: &Shards, replicas: Vec<Arc<Replica>>) -> Vec<Arc
                 .uncache(Roster::log_of(replica.consensus.shard(), replica.consensus.node()));
             let stays_open = tokio::task::spawn_blocking(move || {
                 store.suspend().unwrap_or_else(|fault| fatal(&fault));
-                // The attempt is no use of it.
+                // The attempt counts as no use. A reader that came meanwhile is overlooked, which costs it an opening.
                 store.take_was_used();
                 !store.is_suspended()
             });

@@ -12,9 +12,9 @@ pub struct Jobs(BTreeMap<ShardId, JoinHandle<()>>);
 impl Jobs {
     /// Starts a piece, unless the last one of that shard is still under way.
     pub fn start(&mut self, shard: ShardId, work: impl Future<Output = ()> + Send + 'static) {
-        if !self.is_busy(shard) {
-            self.0.insert(shard, tokio::spawn(work));
-        }
+        // A task keeps its memory for as long as its handle.
+        self.0.retain(|_, job| !job.is_finished());
+        self.0.entry(shard).or_insert_with(|| tokio::spawn(work));
     }
 
     /// Whether one of a shard is under way.
