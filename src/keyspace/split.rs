@@ -101,7 +101,7 @@ impl Keyspace {
     }
 }
 
-/// Makes the first store of a child.
+/// Makes the first store of a child. It gets the keys that its parent has cached, unless those would hide a known bug.
 fn fill(parent: &Store, home: &Home, slots: Range<u16>, record: &Bytes) -> io::Result<()> {
     let dir = home.current_dir()?;
     parent.checkpoint(&dir).map_err(unless_full)?;
@@ -116,5 +116,8 @@ fn fill(parent: &Store, home: &Home, slots: Range<u16>, record: &Bytes) -> io::R
     }
     child.commit(txn, record.clone()).map_err(fault)?;
     child.close().map_err(unless_full)?;
+    if !Mutant::ChildOfOlderState.is_on() {
+        parent.leave_cache_to(&dir, record.clone());
+    }
     dir.parent().map_or(Ok(()), sync_dir)
 }

@@ -11,6 +11,7 @@
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 
+use crate::core::Core;
 use crate::layout::{RowKey, key_in, space_in};
 use crate::row::{Column, Row, hash};
 use crate::slots::{Slot, Slots};
@@ -22,7 +23,7 @@ const USES_MAX: u32 = 3;
 /// No row takes more than this part of a part's budget.
 const ROW_SHARE: usize = 4;
 
-/// Whose row: a store and a column of it.
+/// Whose row: a store or a [lineage](crate::lineage), and a column of it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Owner(u32);
 
@@ -170,13 +171,13 @@ impl Cache {
         part.remove(owner, hash, row);
     }
 
-    /// Forgets every row of a store.
-    pub fn forget(&self, store: u32) {
+    /// Forgets some rows.
+    fn forget(&self, goes: impl Fn(&Cached) -> bool) {
         for part in &self.parts {
             let mut part = part.lock();
             let Part { rows, bytes, .. } = &mut *part;
             rows.retain(|cached| {
-                let stays = cached.owner().store() != store;
+                let stays = !goes(cached);
                 *bytes -= if stays { 0 } else { cached.row.charge() };
                 stays
             });
@@ -205,11 +206,22 @@ impl Cache {
     }
 }
 
+impl Core {
+    /// Drops all its rows from the cache.
+    pub fn clear_cache(&self) {
+        self.cache.forget(|it| it.owner().store() == self.id || self.is_own_key(it));
+    }
+
+    fn is_own_key(&self, cached: &Cached) -> bool {
+        cached.owner() == self.usual_owner(Column::Meta) && self.lineage.serves(cached.row.key())
+    }
+}
+
 /// What an operator can do to the cache. No answer to a command depends on it.
 impl Store {
     /// Drops all its rows from the cache.
     pub fn clear_cache(&self) {
-        self.core.cache.forget(self.core.id);
+        self.core.clear_cache();
     }
 
     /// Counts hits and misses from zero.
@@ -228,8 +240,8 @@ impl Store {
 
     /// Some key of a database whose row is in the cache.
     pub fn cached_key(&self, db: u32, seed: usize) -> Option<Bytes> {
-        let (space, owner) = (self.view(db, 0).space()?, Owner::new(self.core.id, Column::Meta));
-        let is_key = |it: &&Cached| it.owner() == owner && space_in(it.row.key()) == space;
+        let space = self.view(db, 0).space()?;
+        let is_key = |it: &&Cached| self.core.is_own_key(it) && space_in(it.row.key()) == space;
         self.core.cache.parts.iter().cycle().skip(seed % PARTS).take(PARTS).find_map(|part| {
             let part = part.lock();
             let first = seed / PARTS % part.rows.len().max(1);
@@ -301,7 +313,7 @@ mod tests {
         put(&cache, two, b"k", b"2");
         assert_eq!(get(&cache, one, b"k").as_deref(), Some(&b"1"[..]));
         assert_eq!(get(&cache, Owner::new(1, Column::Chunks), b"k"), None);
-        cache.forget(1);
+        cache.forget(|it| it.owner().store() == 1);
         assert_eq!(get(&cache, one, b"k"), None);
         assert_eq!(get(&cache, two, b"k").as_deref(), Some(&b"2"[..]));
         cache.put(two, hash(b"k"), &Row::absent(b"k"));

@@ -15,6 +15,7 @@
 //!   root row that belongs to them in one batch.
 
 use std::ops::Range;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
@@ -24,7 +25,7 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
 use crate::Millis;
 use crate::ahead::{ReadTime, Readers};
-use crate::cache::{Cache, Owner};
+use crate::cache::Cache;
 use crate::collect::Deleted;
 use crate::dead::DeadValues;
 use crate::drain::Signal;
@@ -32,6 +33,7 @@ use crate::error::{Error, Fault, Result};
 use crate::filter::Filter;
 use crate::foreign::noted_slots;
 use crate::layout::{BACKLOG_TAG, UNCOLLECTED_KEY};
+use crate::lineage::Lineage;
 use crate::options::{Open, Options, Shared};
 use crate::overlay::Overlay;
 use crate::pace::Pace;
@@ -106,6 +108,7 @@ impl Counters {
 /// Everything a store consists of but its thread.
 pub(crate) struct Core {
     pub id: u32,
+    pub lineage: Lineage,
     pub rocks: LazyRocks,
     pub cache: Arc<Cache>,
     pub usage: Arc<UsageTable>,
@@ -154,7 +157,8 @@ pub(crate) struct Core {
 
 impl Core {
     /// A store in the state that RocksDB holds.
-    pub fn new(rocks: LazyRocks, options: Options, shared: &Shared) -> Result<Self> {
+    pub fn open(dir: &Path, options: Options, shared: &Shared) -> Result<Self> {
+        let rocks = LazyRocks::open(dir, &options, shared)?;
         let mut published = Published::default();
         if let Some(value) = rocks.readable()?.get(Column::System, crate::layout::ROOT_KEY)? {
             (published.root, published.applied) = Root::decode(&value)?;
@@ -164,6 +168,7 @@ impl Core {
         rocks.drop_dead_spaces(&[])?;
         Ok(Self {
             id: shared.next_store(),
+            lineage: Lineage::of(dir, &published, shared),
             dead_values: DeadValues::left_in(&*rocks.readable()?)?,
             only_slots: Mutex::new(noted_slots(&*rocks.readable()?, UNCOLLECTED_KEY)?),
             rocks,
@@ -214,7 +219,7 @@ impl Core {
         key: &[u8],
         steps: &Steps,
     ) -> Result<Option<Row>> {
-        let owner = Owner::new(self.id, column);
+        let owner = self.owner(column, key);
         if let Some(row) = self.cache.get(owner, hash, key) {
             return Ok(Some(row));
         }
@@ -227,7 +232,7 @@ impl Core {
 
     /// A row as RocksDB holds it, if it is in memory.
     pub fn cached(&self, column: Column, hash: u64, key: &[u8]) -> Option<Row> {
-        self.cache.peek(Owner::new(self.id, column), hash, key)
+        self.cache.peek(self.owner(column, key), hash, key)
     }
 
     /// A row that RocksDB holds. How long that takes depends on the disk, so it is timed if
@@ -252,7 +257,7 @@ impl Core {
     /// Makes the cache agree with what a drain has written.
     pub fn settle(&self, column: Column, row_hash: u64, row: &Row) {
         debug_assert_eq!(row_hash, hash(row.key()));
-        let owner = Owner::new(self.id, column);
+        let owner = self.owner(column, row.key());
         match column {
             // All that is written passes through the backlog, and would push out what is read.
             Column::System if row.key()[0] == BACKLOG_TAG => {}
@@ -277,6 +282,6 @@ impl Core {
 impl Drop for Core {
     fn drop(&mut self) {
         self.rocks.cancel();
-        self.cache.forget(self.id);
+        self.clear_cache();
     }
 }

@@ -15,7 +15,6 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 use rocksdb::WriteBatch;
 
 use crate::PREFETCHED_MAX;
-use crate::cache::Owner;
 use crate::collect::Collector;
 use crate::collections::{self, PAGE_BYTES};
 use crate::core::{Core, Counters, Frozen, Published};
@@ -352,7 +351,7 @@ impl Core {
 
     /// Has the processor fetch what a drain comes to next: a row, and of a page what it was before, which takes two steps.
     fn prefetch_next(&self, column: Column, rows: &[(Head, &Row, u64)]) {
-        let owner = Owner::new(self.id, column);
+        let owner = self.usual_owner(column);
         match (column, rows) {
             (Column::Pages, [_, (_, next, hash), (.., later), ..]) => {
                 next.prefetch(PAGE_BYTES);
@@ -374,7 +373,7 @@ impl Core {
     fn settle_all(&self, frozen: &Frozen) {
         for column in Column::ALL {
             let rows = || (0..PARTS).flat_map(|part| frozen.dirty.table(column).part(part));
-            let (owner, mut later) = (Owner::new(self.id, column), rows().skip(PREFETCHED_MAX));
+            let (owner, mut later) = (self.usual_owner(column), rows().skip(PREFETCHED_MAX));
             for (hash, row) in rows() {
                 later.next().inspect(|(hash, _)| self.cache.prefetch(owner, *hash));
                 if self.is_live(frozen, column, row) {

@@ -48,6 +48,7 @@ mod header;
 mod keys;
 mod layout;
 mod limits;
+mod lineage;
 mod load;
 mod options;
 mod ordered;

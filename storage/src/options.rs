@@ -10,6 +10,7 @@ use rocksdb::{Cache as BlockCache, WriteBufferManager};
 use crate::Millis;
 use crate::ahead::Readers;
 use crate::cache::Cache;
+use crate::lineage::Heirs;
 use crate::pace::Pace;
 use crate::usage::UsageTable;
 
@@ -96,6 +97,7 @@ pub struct Shared {
     pub(crate) usage: Arc<UsageTable>,
     pub(crate) awaiting_room: Arc<AtomicU64>,
     pub(crate) pace: Pace,
+    pub(crate) heirs: Heirs,
     /// The latest time that a suspended store has reserved for being opened.
     pub(crate) last_opening: Arc<Mutex<Instant>>,
     stores: Arc<AtomicU32>,
@@ -165,6 +167,7 @@ impl Shared {
             usage: Arc::new(UsageTable::new(1, 0)),
             awaiting_room: Arc::default(),
             pace: Pace::default(),
+            heirs: Heirs::default(),
             last_opening: Arc::new(Mutex::new(Instant::now())),
             stores: Arc::default(),
             open: Arc::default(),
@@ -189,7 +192,7 @@ impl Shared {
         Open(Arc::clone(&self.open))
     }
 
-    /// A number no other store of this node has had.
+    /// A number no other store or lineage of this node has had.
     pub(crate) fn next_store(&self) -> u32 {
         self.stores.fetch_add(1, Ordering::Relaxed)
     }

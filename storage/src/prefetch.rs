@@ -10,7 +10,6 @@
 
 use smallvec::SmallVec;
 
-use crate::cache::Owner;
 use crate::layout::RowKey;
 use crate::row::{Column, LINE_BYTES, hash};
 use crate::table::part_of;
@@ -27,7 +26,7 @@ impl View<'_> {
     /// Has the processor fetch the rows of up to [`PREFETCHED_MAX`] keys.
     pub fn prefetch<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) {
         let Some(space) = self.space() else { return };
-        let (published, owner) = (self.layers().1, Owner::new(self.core.id, Column::Meta));
+        let (published, owner) = (self.layers().1, self.core.usual_owner(Column::Meta));
         let (mut places, mut last) = (SmallVec::<[_; PREFETCHED_MAX]>::new(), None);
         let is_worth_it =
             |key: &&'k [u8]| key.len() <= KEY_BYTES_MAX && last.replace(*key) != Some(key);

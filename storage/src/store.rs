@@ -16,7 +16,6 @@ use crate::expiry::raise_floor;
 use crate::limits::Limits;
 use crate::options::{Options, Shared};
 use crate::stats::Stats;
-use crate::suspend::LazyRocks;
 use crate::touched::Touched;
 use crate::txn::Txn;
 use crate::view::View;
@@ -30,8 +29,7 @@ impl Store {
     /// Opens the store in a directory, or creates one there. The state is that of the last entry
     /// whose effects had reached the disk ([`Store::applied`]).
     pub fn open(dir: &Path, options: &Options, shared: &Shared) -> Result<Arc<Self>> {
-        let rocks = LazyRocks::open(dir, options, shared)?;
-        let core = Arc::new(Core::new(rocks, options.clone(), shared)?);
+        let core = Arc::new(Core::open(dir, options.clone(), shared)?);
         core.notify(false);
         core.check()?;
         Ok(Arc::new(Self { core }))
@@ -98,6 +96,7 @@ impl Store {
         let dirty_bytes = {
             let mut published = self.core.published.write();
             overlay.publish(&mut published);
+            self.core.lineage.serve(state.root.slots());
             published.root = state.root;
             published.applied = Some(applied);
             published.is_root_dirty = true;

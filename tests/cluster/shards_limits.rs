@@ -158,3 +158,21 @@ fn a_node_that_restarts_beside_closed_streams_learns_what_is_committed() {
     assert_eq!(cluster.nodes[1].say("MSET a 5 b 6 c 7 d 8"), "OK");
     cluster.assert_equal_digests();
 }
+
+#[test]
+fn keys_stay_in_the_cache_when_their_shard_splits() {
+    let cluster = Cluster::start(1);
+    let (node, keys) = (&cluster.nodes[0], Vec::from_iter((0..5000).map(|at| format!("key{at}"))));
+    let mut client = node.client().unwrap();
+    client.pipeline(&Vec::from_iter(keys.iter().map(|key| vec!["SET", key, key]))).unwrap();
+    node.expect(&["split", "--shards", "4"], 0, &[]);
+    let reads = || {
+        // The figures of shards are taken once a second.
+        std::thread::sleep(std::time::Duration::from_millis(2500));
+        node.number("store_disk_reads")
+    };
+    let before = reads();
+    let values = client.pipeline(&Vec::from_iter(keys.iter().map(|key| vec!["GET", key]))).unwrap();
+    assert_eq!(Vec::from_iter(values.iter().map(flat)), keys);
+    assert!(reads() < before + 1000);
+}
