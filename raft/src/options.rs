@@ -62,7 +62,7 @@ pub struct Options {
     pub snapshot_bytes_per_second: Option<u64>,
     /// A further limit for those of shards with data; 0 is none. It may change while they are sent.
     pub move_bytes_per_second: Arc<AtomicU64>,
-    /// A transfer or a stream that makes no progress for this long is given up.
+    /// A transfer or a stream that makes no progress for this long is given up, and a stream with nothing to send is closed.
     pub idle_timeout: Duration,
     /// How long a receiver may take to look what it has of a snapshot, and to install one that has
     /// arrived; a large one takes longer by the time it takes to read it.

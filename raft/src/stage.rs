@@ -22,7 +22,7 @@ pub enum Stage {
     SnapshotSent,
     /// This node installed a snapshot that was sent to it.
     SnapshotReceived,
-    /// A member took up the log over a new stream.
+    /// A member took up the log over a new stream, unless the last one was closed for being idle.
     LogTakenUp,
     /// This node sent so many bytes of the log or of a snapshot.
     Sent(usize),
