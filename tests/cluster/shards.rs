@@ -55,7 +55,10 @@ pub fn with_a_bystander() -> Cluster {
     await_steady(&cluster, 4);
     cluster.join(&["--set", "shards.voters=1"]);
     await_votes(&cluster);
-    // It asks only nodes that have answered its probes, and may vote before its first one.
+    // It may vote before its first probe is answered, and until then stands in for all leaders.
+    cluster.wait_for("it to know the leaders", |it| {
+        it.nodes[1].say("CLUSTER INFO").contains("cluster_slots_ok:16384")
+    });
     cluster.wait_for("it to see the shards", |it| {
         shards(&it.nodes[1]).iter().filter(|shard| !shard["keys"].is_null()).count() == 4
     });
