@@ -212,11 +212,14 @@ async fn the_stream_to_a_follower_is_closed_until_there_is_news() {
         }
         *counts.select_nth_unstable(4).1
     };
+    // Until the connections for probes stand.
+    tokio::time::sleep(Duration::from_secs(3)).await;
     for written in 1..=2 {
         leading.write("news").await.expect("written");
         eventually("the news", || follower.items().len() == written).await;
         let busy = tasks_during(idle_timeout / 5).await;
         tokio::time::sleep(3 * idle_timeout).await;
-        assert!(tasks_during(3 * idle_timeout).await < busy);
+        let idle = tasks_during(3 * idle_timeout).await;
+        assert!(idle < busy, "{idle} tasks, and {busy} with a stream");
     }
 }
