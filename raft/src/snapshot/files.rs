@@ -1,7 +1,7 @@
 //! Files of snapshots: listing, checksums, copies, durability.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs::{self, File, Metadata};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -21,8 +21,10 @@ const BUFFER: usize = 128 << 10;
 const REST_PER_READ: u32 = 3;
 /// … up to this, which adds some four seconds to a gigabyte: the log grows until a snapshot is done.
 const READ_REST_MAX: Duration = Duration::from_micros(400);
-/// After a file is removed, the disk is left alone for so many times as long as that took.
-const REST_PER_REMOVAL: u32 = 4;
+/// A file is freed in steps of so much. Where the file system discards freed blocks, a sync of the log waits for one of them.
+const FREED_BYTES: u64 = 256 << 10;
+/// What would go slower than this is freed at once: garbage must not come faster than it goes.
+const FREED_BYTES_PER_SECOND_MIN: f64 = 64e6;
 
 /// Lists a checkpoint with checksums and makes its files durable. Files shared with the snapshot
 /// `known` keep the checksum they have there and are not read again.
@@ -161,25 +163,100 @@ pub fn remove_soon(dir: PathBuf) {
     }
 }
 
-/// Leaves the disk to others most of the time: while a file system frees gigabytes at once, each sync of the log takes a good
-/// part of a second.
+/// Leaves the disk to others in between: while a file system frees gigabytes at once, each sync of the log takes a good part of a second.
 fn remove_gently(dir: &Path) -> io::Result<()> {
     // What this leaves is removed below, or the reason is told there.
-    for path in fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path()) {
-        if remove_and_rest(&path).is_err_and(|error| error.kind() == io::ErrorKind::IsADirectory) {
-            remove_gently(&path)?;
+    for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
+        match entry.file_type() {
+            Ok(kind) if kind.is_dir() => remove_gently(&entry.path())?,
+            Ok(kind) if kind.is_file() => _ = remove_in_steps(&entry.path()),
+            _ => {}
         }
     }
     remove_if_there(dir)
 }
 
 /// One file of the process at a time: a split leaves several directories at once, which would fill each other's rests.
-fn remove_and_rest(file: &Path) -> io::Result<()> {
+fn remove_in_steps(path: &Path) -> io::Result<()> {
     static TURN: Mutex<()> = Mutex::new(());
-    let (_turn, begun) = (TURN.lock(), Instant::now());
-    fs::remove_file(file).map(|()| std::thread::sleep(begun.elapsed() * REST_PER_REMOVAL))
+    let _turn = TURN.lock();
+    let file = File::options().write(true).open(path)?;
+    // First: without a name, nobody can come to link or open it.
+    fs::remove_file(path)?;
+    shrink_if_unused(&file)
+}
+
+/// Frees a file step by step, unless it has a name or this process has opened it once more. A store that is open only for
+/// reading goes on with files that have lost their names.
+fn shrink_if_unused(file: &File) -> io::Result<()> {
+    let own = file.metadata()?;
+    if own.nlink() > 0 || own.len() <= FREED_BYTES || descriptors_of(&own)? != 1 {
+        return Ok(());
+    }
+    let limit = Duration::from_secs_f64(own.len() as f64 / FREED_BYTES_PER_SECOND_MIN);
+    let (end, steps) = (Instant::now() + limit, own.len().div_ceil(FREED_BYTES));
+    for step in (0..steps).rev().take_while(|_| Instant::now() < end) {
+        let begun = Instant::now();
+        file.set_len(step * FREED_BYTES)?;
+        std::thread::sleep(begun.elapsed());
+    }
+    Ok(())
+}
+
+/// How many times this process has a file open.
+fn descriptors_of(file: &Metadata) -> io::Result<usize> {
+    let mut count = 0;
+    for descriptor in fs::read_dir("/proc/self/fd")? {
+        match fs::metadata(descriptor?.path()) {
+            Ok(open) => count += usize::from((open.dev(), open.ino()) == (file.dev(), file.ino())),
+            Err(closed) if closed.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(count)
 }
 
 pub(super) fn invalid(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BYTES: u64 = 40 * FREED_BYTES;
+
+    fn create(path: &Path) -> File {
+        fs::write(path, vec![7; BYTES as usize]).expect("writes");
+        File::options().write(true).open(path).expect("opens")
+    }
+
+    fn length(file: &File) -> u64 {
+        file.metadata().expect("is there").len()
+    }
+
+    #[test]
+    fn a_file_that_nobody_has_is_freed_before_it_is_closed() {
+        let dir = tempfile::tempdir().expect("creates");
+        let file = create(&dir.path().join("file"));
+        drop(dir);
+        shrink_if_unused(&file).expect("shrinks");
+        assert!(length(&file) < BYTES);
+    }
+
+    #[test]
+    fn what_is_open_or_has_another_name_stays_whole() {
+        let root = tempfile::tempdir().expect("creates");
+        let (old, [linked, pointed_at]) =
+            (root.path().join("old"), ["a", "b"].map(|it| root.path().join(it)));
+        fs::create_dir(&old).expect("creates");
+        let open = create(&old.join("open"));
+        [&linked, &pointed_at].into_iter().for_each(|path| drop(create(path)));
+        fs::hard_link(&linked, old.join("link")).expect("links");
+        std::os::unix::fs::symlink(&pointed_at, old.join("pointer")).expect("links");
+        remove_gently(&old).expect("removes");
+        assert!(!old.exists());
+        let named = [linked, pointed_at].map(|path| length(&File::open(path).expect("opens")));
+        assert_eq!((length(&open), named), (BYTES, [BYTES; 2]));
+    }
 }
