@@ -3,12 +3,16 @@
 //! Consensus has a thread of its own, so that no slow command delays a heartbeat. A node that votes
 //! alone owes nobody a heartbeat, and there to hand each write over and back costs about an eighth
 //! of its CPU time (`benches/RESULTS.md`). So if its clients have one thread, they are served on
-//! that of consensus, until the node has others to agree with.
+//! that of consensus, until the node has others to agree with, or both shards and [many clients](MANY_CLIENTS).
 
 use raft::Consensus;
 use tokio::runtime::Handle;
 
 use crate::keyspace::Keyspace;
+
+/// Beside so many clients, the consensus of several shards is too much for the same thread. For ten, the hand-overs still cost more
+/// than a second thread gives.
+pub const MANY_CLIENTS: usize = 32;
 
 /// So many threads as are set, or if that is 0 one for so many cores, and for those that are left.
 pub fn count(set: u32, cores_each: usize) -> usize {

@@ -251,7 +251,7 @@ settings! {
         acl_channels: Channels = "resetchannels" .redis("acl-pubsub-default").live();
         /// Threads that serve connections; 0 is one for every two cores, at least one: consensus,
         /// the log and the data have threads of their own. A single one does it together with the
-        /// one of consensus while this node votes alone.
+        /// one of consensus while this node votes alone, unless it has shards and many clients.
         io_threads: u32 = "0" .redis("io-threads").within(0, 128);
     }
     /// This node: its files, its name, the cluster it belongs to.

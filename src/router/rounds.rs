@@ -90,7 +90,7 @@ impl Rounds {
 async fn run(rounds: Arc<Inner>) {
     yield_now().await;
     while let Some(round) = rounds.take_next() {
-        round.routers.iter().for_each(Router::release);
+        release(round.routers);
         let is_over = async {
             let _ = tokio::time::timeout(GATHER_MAX, round.pipelines.closed()).await;
             yield_now().await;
@@ -101,6 +101,12 @@ async fn run(rounds: Arc<Inner>) {
             () = is_over => {}
         }
     }
+}
+
+/// Where their entries are proposed: from another thread, the first would begin a sync before the last has come.
+fn release(routers: Vec<Router>) {
+    let Some(first) = routers.first().cloned() else { return };
+    first.inner.home().spawn(async move { routers.iter().for_each(Router::release) });
 }
 
 impl Inner {

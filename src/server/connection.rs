@@ -20,7 +20,7 @@ use super::{Client, Server, admin, monitor, no_room, now, reads, redis_replicas}
 use crate::commands::{self, AdminVerb, Command};
 use crate::session::{Ending, Plan, Query, Session, bytes_of};
 use crate::telemetry::hot_keys::Countdown;
-use crate::threads::Place;
+use crate::threads::{MANY_CLIENTS, Place};
 
 /// A client's connection.
 pub struct Connection {
@@ -161,7 +161,7 @@ impl Connection {
             self.answer().await?;
         }
         while !self.closing && self.wire.receive().await? {
-            let place = self.server.threads.place(&self.server.replica.load().consensus);
+            let place = self.best_place();
             if place != self.place {
                 return Ok(Some(place));
             }
@@ -173,6 +173,15 @@ impl Connection {
             self.wire.drain().await?;
         }
         Ok(None)
+    }
+
+    fn best_place(&self) -> Place {
+        let Server { threads, replica, shards, clients, .. } = &*self.server;
+        let is_crowded = || shards.load().is_split() && clients.len() >= MANY_CLIENTS;
+        match threads.place(&replica.load().consensus) {
+            Place::Consensus if is_crowded() => Place::Clients,
+            place => place,
+        }
     }
 
     fn go_on_at(self, place: Place) {

@@ -5,24 +5,31 @@ use std::thread;
 
 use resp::Reply;
 use resp::client::Client;
+use talus::threads::MANY_CLIENTS;
 
 use crate::processes::Cluster;
 use crate::shards::{QUARTERS, await_steady};
 use crate::shards_faults::of_shard;
 
 #[test]
-fn a_pipeline_over_all_shards_takes_one_sync() {
+fn a_pipeline_over_all_shards_takes_one_sync_on_either_thread() {
     const PIPELINES: u64 = 200;
     let args = ["--shards=4", "--set=raft.threads=1", "--set=server.io_threads=1"];
     let cluster = Cluster::start_with(1, &args);
     await_steady(&cluster, 4);
     let (node, pipeline) = (&cluster.nodes[0], QUARTERS.map(|key| vec!["INCR", key]));
-    let (mut client, before) = (node.client().unwrap(), node.number("log_syncs"));
-    for count in 1..=PIPELINES as i64 {
-        assert_eq!(client.pipeline(&pipeline).unwrap(), vec![Reply::Integer(count); 4]);
+    let (mut client, mut counts) = (node.client().unwrap(), 1..);
+    // Among many it leaves the thread of consensus. Among few, each connection that asks for a figure goes there, too.
+    for (others, moves) in [(0, 2), (MANY_CLIENTS, 1)] {
+        let _others = Vec::from_iter((0..others).map(|_| node.client().unwrap()));
+        let [syncs, moved] = ["log_syncs", "connections_moved"].map(|it| node.number(it));
+        for count in counts.by_ref().take(PIPELINES as usize) {
+            assert_eq!(client.pipeline(&pipeline).unwrap(), vec![Reply::Integer(count); 4]);
+        }
+        assert_eq!(node.number("connections_moved") - moved, moves);
+        let syncs = node.number("log_syncs") - syncs;
+        assert!(syncs < PIPELINES * 5 / 4, "{syncs} beside {others}");
     }
-    let syncs = node.number("log_syncs") - before;
-    assert!(syncs < PIPELINES * 5 / 4, "{syncs}");
 }
 
 /// Counts on keys of its own until it is told to stop: in pipelines over so many quarters of the slots, several times each.
