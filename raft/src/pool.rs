@@ -69,7 +69,7 @@ enum Stage {
 }
 
 impl Pool {
-    /// A thread for each core. With one less, a core is idle whenever clients wait for the shards to apply.
+    /// A thread for each core: while clients wait for the shards to apply, there is little else to do.
     pub fn for_this_machine() -> Arc<Self> {
         let cores = thread::available_parallelism().map_or(1, usize::from);
         Self::new(cores, PATIENCE, IDLE)

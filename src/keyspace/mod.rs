@@ -268,7 +268,7 @@ impl Keyspace {
             if number % PREFETCHED_MAX == 0 {
                 prefetch(txn, &batch.items[number..]);
             }
-            if is_split && let Err(beyond) = placement::check_address(txn.slots(), item) {
+            if is_split && let Err(beyond) = placement::check_address(txn.slots().end, item) {
                 replies.push(Reply::Error(beyond));
                 continue;
             }

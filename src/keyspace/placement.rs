@@ -69,12 +69,11 @@ fn commands_of(item: &Item) -> impl Iterator<Item = (&'static Command, &[Bytes])
     requests.filter_map(|request| Some((commands::resolve_at(u32::MAX, request).ok()?, request)))
 }
 
-/// Whether an item is for a later shard than this one, which has split.
+/// Whether an item is for a later shard than one that has split, and ends before the slot `end`.
 ///
 /// # Errors
 /// Where the next shard begins.
-pub fn check_address(own: Range<u16>, item: &Item) -> Result<(), ReplyError> {
-    let end = own.end;
+pub fn check_address(end: u16, item: &Item) -> Result<(), ReplyError> {
     if sole_slot(item).is_some_and(|slot| slot < end) {
         return Ok(());
     }
@@ -115,7 +114,7 @@ pub fn check(view: &View<'_>, item: &Item) -> Result<(), ReplyError> {
     if !view.is_split() {
         return Ok(());
     }
-    check_address(view.slots(), item).and_then(|()| check_whole(view.slots(), item))
+    check_address(view.slots().end, item).and_then(|()| check_whole(view.slots(), item))
 }
 
 /// The reply to a part tells where the next shard begins.

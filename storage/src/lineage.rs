@@ -1,6 +1,6 @@
 //! The child of a [split](crate::share) goes on with the cached keys of its parent.
 //!
-//! To copy them would hold the split up, and to read them anew slows the child down for minutes. So the stores that descend from
+//! To copy them would hold the split up, and to read them anew slows the child down until it has. So the stores that descend from
 //! one, since it was opened, are a *lineage*, and cache the rows of their keys under one name. No slot belongs to two of them.
 //! Other rows may lie under any slot, and stay those of one store.
 //!
