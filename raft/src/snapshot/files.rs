@@ -23,6 +23,8 @@ const REST_PER_READ: u32 = 3;
 const READ_REST_MAX: Duration = Duration::from_micros(400);
 /// A file is freed in steps of so much. Where the file system discards freed blocks, a sync of the log waits for one of them.
 const FREED_BYTES: u64 = 256 << 10;
+/// A smaller file is not worth a look at all descriptors, of which each client has one.
+const SHRUNK_BYTES_MIN: u64 = 8 * FREED_BYTES;
 /// What would go slower than this is freed at once: garbage must not come faster than it goes.
 const FREED_BYTES_PER_SECOND_MIN: f64 = 64e6;
 
@@ -190,7 +192,7 @@ fn remove_in_steps(path: &Path) -> io::Result<()> {
 /// reading goes on with files that have lost their names.
 fn shrink_if_unused(file: &File) -> io::Result<()> {
     let own = file.metadata()?;
-    if own.nlink() > 0 || own.len() <= FREED_BYTES || descriptors_of(&own)? != 1 {
+    if own.nlink() > 0 || own.len() < SHRUNK_BYTES_MIN || descriptors_of(&own)? != 1 {
         return Ok(());
     }
     let limit = Duration::from_secs_f64(own.len() as f64 / FREED_BYTES_PER_SECOND_MIN);
@@ -203,14 +205,18 @@ fn shrink_if_unused(file: &File) -> io::Result<()> {
     Ok(())
 }
 
-/// How many times this process has a file open.
+/// How many times this process has a file open that has no name. Others are not looked at: they may be on a mount that hangs.
 fn descriptors_of(file: &Metadata) -> io::Result<usize> {
+    let is_it = |descriptor: &Path| -> io::Result<bool> {
+        let is_nameless = fs::read_link(descriptor)?.to_string_lossy().ends_with(" (deleted)");
+        let is_same = |open: Metadata| (open.dev(), open.ino()) == (file.dev(), file.ino());
+        Ok(is_nameless && is_same(fs::metadata(descriptor)?))
+    };
     let mut count = 0;
     for descriptor in fs::read_dir("/proc/self/fd")? {
-        match fs::metadata(descriptor?.path()) {
-            Ok(open) => count += usize::from((open.dev(), open.ino()) == (file.dev(), file.ino())),
+        match is_it(&descriptor?.path()) {
             Err(closed) if closed.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(error),
+            is_it => count += usize::from(is_it?),
         }
     }
     Ok(count)
