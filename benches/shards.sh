@@ -10,27 +10,40 @@ cluster_at() { "$bin/talus" cluster "${@:2}" --url "http://127.0.0.1:$((port + 1
 # COUNT N
 split_into() { cluster_at "$2" split --shards "$1" >/dev/null 2>&1; }
 
-# WHAT TARGET ADDRESSES OTHER_ADDRESSES LOAD_OPTION...
-split_beside_whole() {
-  local split=$3 whole=$4 options=("${@:5}")
-  ours() { load ops --addresses "$split" "${options[@]}"; }
-  theirs() { load ops --addresses "$whole" "${options[@]}"; }
-  compare "$1" "$2"
+# N LOAD_OPTION...: a turn of that node. Between its turns it is paused, or it would compact in those of the other.
+turn_of() {
+  kill -CONT "${pids[talus$1]}"
+  load ops --addresses "127.0.0.1:$((port + 10 * $1))" --warm-up 0.2 "${@:2}"
+  kill -STOP "${pids[talus$1]}"
 }
 
+# WHAT TARGET LOAD_OPTION...: means, for a median would leave out the turns with compactions
+split_beside_whole() {
+  local _
+  for _ in $(seq "$rounds"); do
+    turn_of 0 "${@:3}" >&3
+    turn_of 1 "${@:3}" >&4
+  done 3>"$dir/turns.0" 4>"$dir/turns.1"
+  mean <"$dir/turns.0" >"$dir/means.ours"
+  mean <"$dir/turns.1" >"$dir/means.theirs"
+  print_medians "$1" "$2" means
+}
+
+mean() { awk '{ sum += $1 } END { printf "%d\n", sum / NR }'; }
+
 row_shards() {
-  local count whole=127.0.0.1:$((port + 10))
+  local count pipelined=(--mode redis-set --pipeline 16)
   one_talus
   talus_node 1
   await talus1 cluster_at 1 health
   for count in 2 8 16; do
+    kill -CONT "${pids[talus0]}"
     split_into "$count" 0
-    split_beside_whole "SET 50 x pipeline 16, $count shards and one" "$([ "$count" = 8 ] && echo 0.95 || echo –)" \
-      "$talus" "$whole" --mode redis-set --pipeline 16
-    [ "$count" != 8 ] || split_beside_whole 'the same from 400 clients' – "$talus" "$whole" --mode redis-set --pipeline 16 --clients 400
+    split_beside_whole "SET 50 x pipeline 16, $count shards and one" "$([ "$count" = 8 ] && echo 0.95 || echo –)" "${pipelined[@]}"
+    [ "$count" != 8 ] || split_beside_whole 'the same from 400 clients' – "${pipelined[@]}" --clients 400
   done
-  split_beside_whole 'SET 50, 16 shards and one' – "$talus" "$whole" --mode redis-set
-  split_beside_whole 'GET 50 x pipeline 16, 16 shards and one' – "$talus" "$whole" --mode redis-get --pipeline 16
+  split_beside_whole 'SET 50, 16 shards and one' – --mode redis-set
+  split_beside_whole 'GET 50 x pipeline 16, 16 shards and one' – --mode redis-get --pipeline 16
 }
 
 row_shards-3() {
@@ -42,8 +55,9 @@ row_shards-3() {
   for n in 4 5; do talus_node "$n" --join "127.0.0.1:$whole"; done
   is_three() { cluster_at 3 status | grep -q 'of 3 voters, 3 there'; }
   await talus3 is_three
-  split_beside_whole 'SET 50 x pipeline 16, three nodes, 8 shards and one' – \
-    "$(three "$port")" "$(three "$whole")" --mode redis-set --pipeline 16
+  ours() { load ops --mode redis-set --pipeline 16 --addresses "$(three "$port")"; }
+  theirs() { load ops --mode redis-set --pipeline 16 --addresses "$(three "$whole")"; }
+  compare 'SET 50 x pipeline 16, three nodes, 8 shards and one' –
 }
 
 # Per cent of a core that the first node takes.
@@ -168,14 +182,29 @@ print_beside_a_writer() {
   print_row 'its slowest write meanwhile, µs' "$most" – – –
 }
 
+# Until the first node has neither read nor written a megabyte for five seconds.
+await_rest() {
+  local before=-2
+  megabytes() { awk '/^[rw]char/ { sum += $2 } END { printf "%d", sum / 1e6 }' "/proc/${pids[talus0]}/io"; }
+  while (($(megabytes) > before + 1)); do
+    before=$(megabytes)
+    sleep 5
+  done
+}
+
 row_split-and-move() {
   local begin id usual
-  measure_at_rest() { read -r _ usual _ < <(beside_a_writer sleep 15); }
+  # The best of three, so that a bad moment before does not flatter what follows.
+  measure_at_rest() {
+    await_rest
+    usual=$(for _ in 1 2 3; do beside_a_writer sleep 5; done | cut -d' ' -f2 | sort -n | sed -n 1p)
+  }
   keys=$(scaled 1250000)
   one_talus --set shards.voters=1
   fill redis-set "$talus" --value-bytes 4096
-  # Until the compactions that this has set off are over, and their hurry.
-  sleep $((30 + $(scaled 60)))
+  # Until compactions hurry no more.
+  await_rest
+  sleep 25
   measure_at_rest
   print_beside_a_writer "split of $keys keys of 4 KB in two, until each half has deleted the other" cluster_at 0 split --shards 2
   print_beside_a_writer 'the time after it, in which the halves compact' sleep 60
@@ -187,8 +216,12 @@ row_split-and-move() {
   id=$(redis-cli -p $((port + 10)) info | tr -d '\r' | sed -n 's/^raft_node_id://p')
   measure_at_rest
   print_beside_a_writer 'move of one half to another node, at 32 MB/s' cluster_at 0 move 8192 --from 1 --to "$id"
+  # A compaction would remove files under the copy.
+  kill -STOP "${pids[talus1]}"
+  cp -rl "$dir"/talus1/life-1/shard-8193.*/store-* "$dir/links"
+  kill -CONT "${pids[talus1]}"
   begin=$EPOCHREALTIME
-  cp -r --reflink=never "$dir"/talus1/life-1/shard-8193.*/store-* "$dir/copy"
+  cp -r --reflink=never "$dir/links" "$dir/copy"
   sync -f "$dir/copy"
   print_row "cp and sync of its files ($(du -sm "$dir/copy" | cut -f1) MiB), s" "$(since "$begin")" – – –
   measure_at_rest
