@@ -184,7 +184,11 @@ impl Cluster {
         self.node(node)?.hears(crashes::REMOVED);
         self.note_members(crashes::CHANGING);
         let request = Request::Post(Some(serde_json::json!({ "with": new })));
-        self.ask_any(&format!("/v1/members/{old}/replace"), &request).map(drop)
+        match self.ask_any(&format!("/v1/members/{old}/replace"), &request) {
+            // As in a removal: shards may take longer to leave a node than a request is waited for.
+            Err(problem) if problem.0.starts_with(&format!("not_found: node {old} ")) => Ok(()),
+            answer => answer.map(drop),
+        }
     }
 
     /// Writes into the logs of all nodes what becomes of their membership.
