@@ -238,7 +238,6 @@ impl<S: StateMachine> Consensus<S> {
             recency: Arc::clone(&sender.recency),
             growth: Arc::clone(&growth),
             on_stage: Arc::clone(&on_stage),
-            shares_syncs: !is_system,
         };
         let network = network(&sender, &peers, &options, &growth, &on_stage);
         let (reads, kept, stage) = (Arc::clone(&local), snapshots.clone(), on_stage.clone());

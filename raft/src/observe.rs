@@ -164,8 +164,6 @@ pub(crate) struct Observed<L> {
     pub recency: Arc<Recency>,
     pub growth: Arc<Growth>,
     pub on_stage: OnStage,
-    /// Whether other shards append at the same time: written in place, each would wait for a sync of its own.
-    pub shares_syncs: bool,
 }
 
 impl<S, L> RaftLogStorage<Types<S>> for Observed<L>
@@ -213,7 +211,7 @@ where
             growth.add(entry_size(entry) as u64, entry.log_id.index);
         });
         // Nobody waits for the consensus of a node that votes alone.
-        self.log.write_in_place(self.local.get() && !self.shares_syncs);
+        self.log.write_in_place(self.local.get());
         self.log.append(observed, callback).await
     }
 

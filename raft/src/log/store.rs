@@ -346,16 +346,43 @@ mod tests {
     use std::sync::atomic::{AtomicBool, Ordering};
 
     use futures::FutureExt;
+    use futures::future::join_all;
 
     use super::*;
     use crate::log::{LogWork, WalOptions};
+    use crate::tests::support::list::List;
+    use crate::types::Types;
+
+    /// A log without a thread that writes.
+    fn open() -> (tempfile::TempDir, Wal) {
+        let dir = tempfile::tempdir().expect("creates");
+        let work = LogWork::Turns(Arc::new(|| ()));
+        let options = WalOptions { work, in_place_max: Duration::MAX, ..WalOptions::default() };
+        let (wal, _) = Wal::open(dir.path(), options).expect("opens");
+        (dir, wal)
+    }
+
+    #[test]
+    fn a_shard_writes_in_place_unless_another_appends_with_it() {
+        let is_written = |shards| {
+            let (_dir, wal) = open();
+            let mut logs = Vec::from_iter((1..=shards).map(|id| wal.shard(ShardId(id), None)));
+            futures::executor::block_on(join_all(logs.iter_mut().map(append_in_place)));
+            logs[0].flushed().index().is_some()
+        };
+        assert_eq!([1, 2].map(is_written), [true, false]);
+    }
+
+    async fn append_in_place(log: &mut ShardLog) {
+        let log_id = LogId { leader_id: LeaderId { term: 1, node_id: 1 }, index: 0 };
+        let entry = Entry { log_id, payload: Payload::Blank };
+        log.write_in_place(true);
+        log.append([entry], IOFlushed::<Types<List>>::noop()).await.expect("appends");
+    }
 
     #[test]
     fn what_becomes_durable_during_a_look_is_not_missed() {
-        let dir = tempfile::tempdir().expect("creates");
-        let work = LogWork::Turns(Arc::new(|| ()));
-        let options = WalOptions { work, ..WalOptions::default() };
-        let (wal, _) = Wal::open(dir.path(), options).expect("opens");
+        let (_dir, wal) = open();
         let log = wal.shard(ShardId(0), None);
         let (shard, writer) = log.parts();
         shard.save_vote(writer, Vote::new(1, 1), Box::new(|_| ())).expect("queued");

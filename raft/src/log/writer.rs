@@ -5,9 +5,9 @@
 //! it, syncs once, and ends the waits of everybody in it; meanwhile the next chunk fills. So under
 //! load one sync serves many appends of all shards, and without load an append waits for nobody.
 //!
-//! Who has nothing else to do meanwhile may write in place: if nothing is being written, it takes
-//! the chunk itself. That saves two hand-overs between threads, which cost as much as a quick
-//! disk's sync. Of a slow disk nobody but the writer thread is made to wait.
+//! Who has nothing else to do meanwhile may write in place: if nothing is being written and no other
+//! append waits, it takes the chunk itself. That saves two hand-overs between threads, which cost as
+//! much as a quick disk's sync. Of a slow disk nobody but the writer thread is made to wait.
 //!
 //! Invariants
 //! * No lock is held during I/O.
@@ -170,7 +170,9 @@ impl Core {
         let bytes = self.chunk.bytes.len();
         let quick = self.took < took_max && (1..=IN_PLACE_BYTES_MAX).contains(&bytes);
         let usable = self.failed.is_none() && !self.closing;
-        if !quick || !usable || self.writing.is_some() || !self.full.is_empty() {
+        // Where several shards append, their thread has more to do meanwhile.
+        let alone = self.chunk.appends <= 1 && self.writing.is_none() && self.full.is_empty();
+        if !quick || !usable || !alone {
             return None;
         }
         let segment = segments.get(self.chunk.segment)?;
