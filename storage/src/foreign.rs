@@ -81,15 +81,15 @@ impl Core {
     fn bury_some(&self, from: &[u8], until: &[u8]) -> Result<Option<Vec<u8>>> {
         let (snapshot, begun) = (Snapshot::new(self)?, Instant::now());
         let mut rows = snapshot.rows(Column::Meta, from, Some(until));
-        let mut polite = Polite::default();
+        let mut polite = Polite::begin();
         while let Some((key, value)) = rows.item() {
             let home = Entry::decode(value)?.body.home();
             if let Some(home) = home.filter(|_| !snapshot.published.root.is_dead(space_in(key))) {
                 self.with_room(|| self.bury(&home))?;
             }
-            let has_yielded = polite.pass(value);
+            let has_made_way = polite.pass(value, |turn| self.pace.make_way_in_scan(turn));
             rows.next();
-            if has_yielded && begun.elapsed() > TURN {
+            if has_made_way && begun.elapsed() > TURN {
                 break;
             }
         }

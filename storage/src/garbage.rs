@@ -5,7 +5,6 @@
 
 use std::ffi::CStr;
 use std::sync::Arc;
-use std::time::Instant;
 
 use arc_swap::ArcSwap;
 use rocksdb::CompactionDecision;
@@ -59,8 +58,7 @@ impl CompactionFilterFactory for DropDeadSpaces {
             dead: self.dead.load_full(),
             pace: self.pace.clone(),
             is_collection: context.is_manual_compaction,
-            polite: Polite::default(),
-            turn_begun: Instant::now(),
+            polite: Polite::begin(),
         }
     }
 
@@ -76,26 +74,16 @@ pub(crate) struct Filter {
     pace: Pace,
     is_collection: bool,
     polite: Polite,
-    turn_begun: Instant,
-}
-
-impl Filter {
-    fn make_way(&mut self) {
-        match self.pace.rest_after(self.turn_begun.elapsed()) {
-            Some(rest) => std::thread::sleep(rest),
-            None if self.is_collection => std::thread::yield_now(),
-            // On a busy machine it would fall behind the writes.
-            None => {}
-        }
-        self.turn_begun = Instant::now();
-    }
 }
 
 impl CompactionFilter for Filter {
     fn filter(&mut self, _level: u32, key: &[u8], value: &[u8]) -> CompactionDecision {
-        if self.polite.ends_turn(value) {
-            self.make_way();
-        }
+        self.polite.pass(value, |turn| match self.pace.rest_after(turn) {
+            Some(rest) => std::thread::sleep(rest),
+            None if self.is_collection => std::thread::yield_now(),
+            // On a busy machine it would fall behind the writes.
+            None => {}
+        });
         if key.len() >= PREFIX_BYTES && self.dead.contains(space_in(key)) {
             CompactionDecision::Remove
         } else {

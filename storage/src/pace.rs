@@ -1,4 +1,4 @@
-//! How fast compactions go: slowly, unless the node has a reason to hurry.
+//! How fast compactions and the scans of a split go: slowly, unless the node has a reason to hurry.
 //!
 //! A sync of the log waits for all that the disk was given before it, so a compaction at full speed makes the slowest writes ten
 //! times slower. While little is written, compactions therefore rest after each short turn. Unlike a limit in bytes a second, that
@@ -18,7 +18,7 @@ use crate::polite::Turns;
 const REST_PER_TURN: u32 = 3;
 /// … up to this: a longer turn was spent waiting.
 const REST_MAX: Duration = Duration::from_millis(2);
-/// Beside a scan they all but stop. It takes a core already; and after a split, half of what they would write is about to go.
+/// Beside a scan they all but stop. It loads the machine already; and after a split, half of what they would write is about to go.
 const REST_BESIDE_SCAN: Duration = Duration::from_millis(20);
 /// A hurry outlasts its reason by so much, for compactions come after the writes that cause them.
 const HURRY_LINGERS: Duration = Duration::from_secs(30);
@@ -54,6 +54,14 @@ impl Pace {
         let usual = REST_MAX.min(turn * REST_PER_TURN);
         let rest = if self.scans.is_taken() { REST_BESIDE_SCAN } else { usual };
         (!self.hurries_at(Instant::now())).then_some(rest)
+    }
+
+    /// Rests as long as a turn of a scan took, which reads as much as a compaction but writes nothing. In a hurry it only yields.
+    pub fn make_way_in_scan(&self, turn: Duration) {
+        match self.hurries_at(Instant::now()) {
+            true => std::thread::yield_now(),
+            false => std::thread::sleep(REST_MAX.min(turn)),
+        }
     }
 
     fn hurries_at(&self, now: Instant) -> bool {

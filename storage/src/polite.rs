@@ -4,7 +4,7 @@
 //! Unlike a lower priority, to yield costs nothing where a core is free, and keeps no lock from anybody.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
 
@@ -33,21 +33,23 @@ impl Turns {
 }
 
 /// One who goes through many rows.
-#[derive(Default)]
-pub(crate) struct Polite(usize);
+pub(crate) struct Polite {
+    bytes: usize,
+    turn_begun: Instant,
+}
 
 impl Polite {
-    /// Counts a row with this value. Returns whether others have just had their turn.
-    pub fn pass(&mut self, value: &[u8]) -> bool {
-        self.ends_turn(value).then(std::thread::yield_now).is_some()
+    pub fn begin() -> Self {
+        Self { bytes: 0, turn_begun: Instant::now() }
     }
 
-    /// The same for one who makes way by itself: returns whether it is time to.
-    pub fn ends_turn(&mut self, value: &[u8]) -> bool {
-        self.0 += ROW_BYTES + value.len();
-        let is_over = self.0 >= BYTES_A_TURN;
+    /// Counts a row with this value. Returns whether that ends a turn, of whose length `make_way` has been told.
+    pub fn pass(&mut self, value: &[u8], make_way: impl FnOnce(Duration)) -> bool {
+        self.bytes += ROW_BYTES + value.len();
+        let is_over = self.bytes >= BYTES_A_TURN;
         if is_over {
-            self.0 = 0;
+            make_way(self.turn_begun.elapsed());
+            *self = Self::begin();
         }
         is_over
     }
