@@ -268,7 +268,8 @@ impl Keyspace {
             if number % PREFETCHED_MAX == 0 {
                 prefetch(txn, &batch.items[number..]);
             }
-            if is_split && let Err(beyond) = placement::check_address(txn.slots().end, item) {
+            let may_stray = is_split && !placement::is_plainly_in(txn.slots(), item);
+            if may_stray && let Err(beyond) = placement::check_address(txn.slots().end, item) {
                 replies.push(Reply::Error(beyond));
                 continue;
             }
@@ -284,7 +285,7 @@ impl Keyspace {
             txn.item(before + number as u64);
             txn.set_author(item.author);
             let first_change = txn.touched().changes().len();
-            let (reply, index) = self.apply_once(txn, item, budget)?;
+            let (reply, index) = self.apply_once(txn, item, may_stray, budget)?;
             if item.requests.iter().any(|request| follow::is_step(&request.args)) {
                 self.heed_migration(txn)?;
             }
@@ -324,15 +325,17 @@ impl Keyspace {
         &mut self,
         txn: &mut Txn<'_>,
         item: &Item,
+        may_stray: bool,
         budget: &mut Budget,
     ) -> io::Result<(Reply, u64)> {
         if item.session == 0 || txn.level() < SESSIONS_LEVEL {
-            let reply = apply_item(txn, item, &mut self.users, budget).map_err(fault)?;
+            let reply = apply_item(txn, item, may_stray, &mut self.users, budget).map_err(fault)?;
             return Ok((reply, txn.log_index()));
         }
         let user = self.users.by_revision(item.user).map_or(users::SERVER, |user| user.id);
-        let apply =
-            |txn: &mut Txn<'_>| apply_item(txn, item, &mut self.users, budget).map_err(fault);
+        let apply = |txn: &mut Txn<'_>| {
+            apply_item(txn, item, may_stray, &mut self.users, budget).map_err(fault)
+        };
         client_sessions::apply(txn, user, item, apply)
     }
 }
@@ -364,14 +367,19 @@ pub fn encode_replies(replies: &[Reply]) -> Bytes {
     out.freeze()
 }
 
+/// An item `may_stray` if it is yet to be seen whether all that it names is in this shard.
 fn apply_item(
     txn: &mut Txn<'_>,
     item: &Item,
+    may_stray: bool,
     users: &mut Arc<Users>,
     budget: &mut Budget,
 ) -> Result<Reply, storage::Error> {
     budget.begin(txn.steps());
     let done = attempt(txn, |txn| {
+        if may_stray {
+            placement::check_whole(txn.slots(), item)?;
+        }
         let done = carry_out(txn, item, users);
         let is_cross = txn.steps().met_foreign() && !txn.steps().is_cut_short();
         if is_cross { Err(ReplyError::CrossSlot.into()) } else { done }
@@ -391,9 +399,6 @@ fn apply_item(
 }
 
 fn carry_out(txn: &mut Txn<'_>, item: &Item, users: &mut Arc<Users>) -> commands::Result<Reply> {
-    if txn.is_split() {
-        placement::check_whole(txn.slots(), item)?;
-    }
     if let Some(change) = users::change_in(item) {
         *users = Arc::new(users::change(txn, users, change)?);
         Ok(Reply::OK)

@@ -69,14 +69,16 @@ fn commands_of(item: &Item) -> impl Iterator<Item = (&'static Command, &[Bytes])
     requests.filter_map(|request| Some((commands::resolve_at(u32::MAX, request).ok()?, request)))
 }
 
+/// Whether an item passes both checks below at a glance, as most do.
+pub fn is_plainly_in(own: Range<u16>, item: &Item) -> bool {
+    sole_slot(item).is_some_and(|slot| own.contains(&slot))
+}
+
 /// Whether an item is for a later shard than one that has split, and ends before the slot `end`.
 ///
 /// # Errors
 /// Where the next shard begins.
 pub fn check_address(end: u16, item: &Item) -> Result<(), ReplyError> {
-    if sole_slot(item).is_some_and(|slot| slot < end) {
-        return Ok(());
-    }
     let is_beyond = match reach(item) {
         Reach::Keys | Reach::Cursor => slots(item).next().unwrap_or(0) >= end,
         Reach::EachKey(..) => slots(item).any(|slot| slot >= end),
@@ -92,9 +94,6 @@ pub fn check_address(end: u16, item: &Item) -> Result<(), ReplyError> {
 /// # Errors
 /// What its client is told.
 pub fn check_whole(own: Range<u16>, item: &Item) -> Result<(), ReplyError> {
-    if sole_slot(item).is_some_and(|slot| own.contains(&slot)) {
-        return Ok(());
-    }
     let is_too_wide = |command: &&Command| match item.transaction {
         true => !command.stays_with_keys(),
         false => command.reach() == Reach::Unsplit,
@@ -111,7 +110,7 @@ pub fn check_whole(own: Range<u16>, item: &Item) -> Result<(), ReplyError> {
 /// # Errors
 /// Theirs.
 pub fn check(view: &View<'_>, item: &Item) -> Result<(), ReplyError> {
-    if !view.is_split() {
+    if !view.is_split() || is_plainly_in(view.slots(), item) {
         return Ok(());
     }
     check_address(view.slots().end, item).and_then(|()| check_whole(view.slots(), item))
