@@ -167,13 +167,9 @@ impl Cluster {
             self.note_members(crashes::CHANGING);
             let path = format!("/v1/members/{}", member.id);
             match through {
-                Some(through) => self.ask_within(through, &path, &Request::Delete, SHORT)?,
-                None => match self.ask_any(&path, &Request::Delete) {
-                    // A node that was asked before has done it, later than it was waited for.
-                    Err(problem) if problem.0.starts_with("not_found") => continue,
-                    answer => answer?,
-                },
-            };
+                Some(through) => _ = self.ask_within(through, &path, &Request::Delete, SHORT)?,
+                None => self.ask_to_end(member.id, &path, &Request::Delete)?,
+            }
         }
         Ok(())
     }
@@ -184,9 +180,13 @@ impl Cluster {
         self.node(node)?.hears(crashes::REMOVED);
         self.note_members(crashes::CHANGING);
         let request = Request::Post(Some(serde_json::json!({ "with": new })));
-        match self.ask_any(&format!("/v1/members/{old}/replace"), &request) {
-            // As in a removal: shards may take longer to leave a node than a request is waited for.
-            Err(problem) if problem.0.starts_with(&format!("not_found: node {old} ")) => Ok(()),
+        self.ask_to_end(old, &format!("/v1/members/{old}/replace"), &request)
+    }
+
+    /// Asks for what ends a member. A node that was asked before may have done it, later than it was waited for.
+    fn ask_to_end(&self, member: u64, path: &str, request: &Request) -> Result<(), Problem> {
+        match self.ask_any(path, request) {
+            Err(problem) if problem.0.starts_with(&format!("not_found: node {member} ")) => Ok(()),
             answer => answer.map(drop),
         }
     }
