@@ -41,6 +41,10 @@ fn learner(cluster: &Cluster) -> Installed<'_> {
 /// As a learner for good, or as one that becomes a voter.
 fn join_spare(cluster: &Cluster, replica: bool) -> Outcome {
     let spare = cluster.spare();
+    // Shards may take longer to move than a cycle of faults lasts.
+    if cluster.node(spare)?.runs() {
+        return Err(Problem::new("the place for a newcomer", "is still taken"));
+    }
     cluster.launch_as(spare, replica)?;
     let joined = cluster.wait_ready(&[spare], Instant::now() + JOIN_MAX);
     joined.inspect_err(|_| drop(dismiss_spare(cluster)))
