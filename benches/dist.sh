@@ -32,7 +32,7 @@ build -Cprofile-generate="$profiles"
 # A process writes its profile when it ends in order.
 STOP_SIGNAL=TERM SCALE=0.1 "$(dirname "$0")/compare.sh" "$dist" 1 writes-50 writes-50x16 reads-50 reads-50x16 \
   get-50x16 pop-and-count set-3x16 eval-write eval-read xadd group job-queue publish with-acl with-tracking \
-  with-notifications >/dev/null
+  with-notifications shards shards-3 >/dev/null
 "$profdata" merge --output "$profiles/all" "$profiles"/*.profraw
 build -Cprofile-use="$profiles/all"
 echo "built: $dist/talus"

@@ -40,6 +40,8 @@ clean_up() {
   local status=$?
   [ "$status" = 0 ] || tail -n 5 "$dir"/*.log >&2 || true
   kill -s "${STOP_SIGNAL:-KILL}" "${pids[@]}" 2>/dev/null || true
+  # One that is paused would never see that.
+  kill -CONT "${pids[@]}" 2>/dev/null || true
   wait 2>/dev/null || true
   [ "${#groups[@]}" = 0 ] || rmdir "${groups[@]}"
   rm -rf "$dir" "$disk"
