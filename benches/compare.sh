@@ -65,11 +65,12 @@ default_write() {
 # ---- figures ----
 
 median() { sort -g | awk '{ v[NR] = $1 } END { print v[int((NR + 1) / 2)] }'; }
+mean() { awk '{ sum += $1 } END { printf "%d\n", sum / NR }'; }
 
 # WHAT TALUS PEER RATIO TARGET
 print_row() { printf '| %s | %s | %s | %s | %s |\n' "$@"; }
 
-# WHAT TARGET: medians of what the row's `ours` and `theirs` print, in turns
+# WHAT TARGET [STATISTIC]: of what the row's `ours` and `theirs` print, in turns
 compare() {
   local _
   rm -f "$dir"/rounds.*
@@ -77,14 +78,14 @@ compare() {
     ours >>"$dir/rounds.ours"
     theirs >>"$dir/rounds.theirs"
   done
-  print_medians "$1" "$2" rounds
+  print_pair "$1" "$2" rounds "${@:3}"
 }
 
-# WHAT TARGET NAME: of the figures in NAME.ours and NAME.theirs
-print_medians() {
+# WHAT TARGET NAME [STATISTIC]: of the figures in NAME.ours and NAME.theirs, by default their medians
+print_pair() {
   local a b
-  a=$(median <"$dir/$3.ours")
-  b=$(median <"$dir/$3.theirs")
+  a=$("${4:-median}" <"$dir/$3.ours")
+  b=$("${4:-median}" <"$dir/$3.theirs")
   print_row "$1" "${a%.*}" "${b%.*}" "$(awk "BEGIN { printf \"%.2f\", $a / $b }")" "$2"
 }
 
@@ -116,13 +117,13 @@ writes() {
     done
   done
   for command in "${default_writes[@]}"; do
-    print_medians "${command^^} x $3, redis always" "$2" "$command"
+    print_pair "${command^^} x $3, redis always" "$2" "$command"
   done
   for side in ours theirs; do
     for command in "${default_writes[@]}"; do median <"$dir/$command.$side"; done |
       awk '{ sum += log($1) } END { printf "%d\n", exp(sum / NR) }' >"$dir/mean.$side"
   done
-  print_medians "their geometric mean x $3" "$1" mean
+  print_pair "their geometric mean x $3" "$1" mean
   # What no server can beat: the client takes all of a core by then.
   ours() { default_write $((peer_port + 10)) "${args[@]}" ping_mbulk; }
   theirs() { default_write "$peer_port" "${args[@]}" lpush; }
@@ -484,7 +485,7 @@ row_disk-of-text() {
   sleep "$((5 * seconds))"
   echo $(($(table_bytes) / keys)) >"$dir/bytes.ours"
   echo $(($(stat -c %s "$dir/redis0/dump.rdb") / keys)) >"$dir/bytes.theirs"
-  print_medians "bytes on disk for a JSON record, RDB of redis" – bytes
+  print_pair "bytes on disk for a JSON record, RDB of redis" – bytes
 }
 
 row_set-3() {

@@ -73,7 +73,7 @@ row_full-sync() {
     awk "BEGIN { print $megabytes / $(since "$begin") }" >>"$dir/sync.theirs"
   done
   awk "BEGIN { print $megabytes / $(follow) }" >"$dir/sync.ours"
-  print_medians "full sync of $megabytes MiB, MiB/s, cp and sync" 0.6 sync
+  print_pair "full sync of $megabytes MiB, MiB/s, cp and sync" 0.6 sync
 }
 
 # The slowest hundredth of the SETs of ten clients at the leader, in one second
@@ -87,7 +87,7 @@ p99_during() {
   while kill -0 "$busy" 2>/dev/null; do leader_p99; done >"$dir/p99.ours"
   wait "$busy"
   for _ in $(seq 5); do leader_p99; done >"$dir/p99.theirs"
-  print_medians "p99 of SET, µs, during $1 ($megabytes MiB in $(<"$dir/took") s), afterwards" "$2" p99
+  print_pair "p99 of SET, µs, during $1 ($megabytes MiB in $(<"$dir/took") s), afterwards" "$2" p99
 }
 
 verify() {

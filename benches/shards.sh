@@ -19,17 +19,11 @@ turn_of() {
 
 # WHAT TARGET LOAD_OPTION...: means, for a median would leave out the turns with compactions
 split_beside_whole() {
-  local _
-  for _ in $(seq "$rounds"); do
-    turn_of 0 "${@:3}" >&3
-    turn_of 1 "${@:3}" >&4
-  done 3>"$dir/turns.0" 4>"$dir/turns.1"
-  mean <"$dir/turns.0" >"$dir/means.ours"
-  mean <"$dir/turns.1" >"$dir/means.theirs"
-  print_medians "$1" "$2" means
+  local options=("${@:3}")
+  ours() { turn_of 0 "${options[@]}"; }
+  theirs() { turn_of 1 "${options[@]}"; }
+  compare "$1" "$2" mean
 }
-
-mean() { awk '{ sum += $1 } END { printf "%d\n", sum / NR }'; }
 
 row_shards() {
   local count pipelined=(--mode redis-set --pipeline 16)
@@ -182,11 +176,12 @@ print_beside_a_writer() {
   print_row 'its slowest write meanwhile, µs' "$most" – – –
 }
 
-# Until the first node has neither read nor written a megabyte for five seconds.
+# Until the first node has neither read nor written a megabyte for five seconds; it fails after a quarter of an hour.
 await_rest() {
-  local before=-2
+  local before=-2 end=$((SECONDS + 900))
   megabytes() { awk '/^[rw]char/ { sum += $2 } END { printf "%d", sum / 1e6 }' "/proc/${pids[talus0]}/io"; }
   while (($(megabytes) > before + 1)); do
+    ((SECONDS < end)) || return
     before=$(megabytes)
     sleep 5
   done
