@@ -167,7 +167,7 @@ impl<S: StateMachine> Consensus<S> {
     /// committed before is applied again meanwhile; see [`wait_recovered`](Self::wait_recovered).
     pub async fn open<L: LogStore<S>>(setup: Setup<S, L>) -> Result<Self, OpenError> {
         let probes = Probes::new(setup.addresses.clone(), Arc::clone(&setup.clock));
-        Self::open_with(setup, Arc::new(probes)).await
+        Self::open_with(setup, Arc::new(probes), None).await
     }
 
     /// The same for a shard with data, beside this one.
@@ -191,21 +191,23 @@ impl<S: StateMachine> Consensus<S> {
             on_fault: Arc::clone(&system.on_fault),
             on_stage: Arc::clone(&system.on_stage),
         };
-        Self::open_with(setup, Arc::clone(self.probes())).await
+        Self::open_with(setup, Arc::clone(self.probes()), Some(Arc::clone(&system.local))).await
     }
 
     async fn open_with<L: LogStore<S>>(
         setup: Setup<S, L>,
         probes: Arc<Probes>,
+        system: Option<Arc<LocalReads>>,
     ) -> Result<Self, OpenError> {
         let handle = setup.peers.handle().clone();
-        let opened = handle.spawn(Self::open_here(setup, probes)).await;
+        let opened = handle.spawn(Self::open_here(setup, probes, system)).await;
         opened.unwrap_or_else(|error| Err(OpenError::Refused(error.to_string())))
     }
 
     async fn open_here<L: LogStore<S>>(
         setup: Setup<S, L>,
         probes: Arc<Probes>,
+        system: Option<Arc<LocalReads>>,
     ) -> Result<Self, OpenError> {
         let Setup { cluster, shard, node, speakers, .. } = setup;
         let Setup { dir, mut machine, mut log, peers, options, on_fault, on_stage, .. } = setup;
@@ -235,6 +237,7 @@ impl<S: StateMachine> Consensus<S> {
         let observed = Observed {
             log,
             local: Arc::clone(&local),
+            system,
             recency: Arc::clone(&sender.recency),
             growth: Arc::clone(&growth),
             on_stage: Arc::clone(&on_stage),

@@ -161,6 +161,8 @@ impl Growth {
 pub(crate) struct Observed<L> {
     pub log: L,
     pub local: Arc<LocalReads>,
+    /// That of the system shard, if this is another.
+    pub system: Option<Arc<LocalReads>>,
     pub recency: Arc<Recency>,
     pub growth: Arc<Growth>,
     pub on_stage: OnStage,
@@ -210,8 +212,8 @@ where
             since_proposal(entry).into_iter().for_each(|took| on_stage(Stage::Append, took));
             growth.add(entry_size(entry) as u64, entry.log_id.index);
         });
-        // Nobody waits for the consensus of a node that votes alone.
-        self.log.write_in_place(self.local.get());
+        // Nobody waits for the consensus of a node that votes alone. That one shard has no other voter is not enough: all share the thread.
+        self.log.write_in_place(self.local.get() && self.system.iter().all(|system| system.get()));
         self.log.append(observed, callback).await
     }
 
