@@ -43,6 +43,6 @@ impl Writer {
     }
 }
 
-fn lacks_room<T>(done: &Result<T>) -> bool {
+pub(super) fn lacks_room<T>(done: &Result<T>) -> bool {
     matches!(done, Err(LogError::Io { source, .. }) if source.kind() == ErrorKind::StorageFull)
 }

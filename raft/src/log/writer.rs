@@ -32,6 +32,7 @@ use super::error::LogError;
 use super::housekeeping::Signal;
 use super::index::{Place, Position};
 use super::record::{MARKER_BYTES, Record, Seal, Start};
+use super::room::lacks_room;
 use super::segment::{SEGMENT_HEADER_BYTES, Segment, Segments};
 use super::state::{Gap, ShardState};
 use super::stats::Counters;
@@ -178,6 +179,12 @@ impl Core {
         let segment = segments.get(self.chunk.segment)?;
         self.writing = Some(self.chunk.deadline());
         Some((segment, self.take_chunk()))
+    }
+
+    /// Leaves a chunk that was taken in place to the writer thread, which can wait for room.
+    fn give_back(&mut self, chunk: Chunk) {
+        self.full.push_front(chunk);
+        self.writing = None;
     }
 
     /// Why nothing can be queued any more.
@@ -406,7 +413,10 @@ impl Writer {
             None => self.wake_from(core),
             Some((segment, chunk)) => {
                 drop(core);
-                self.persist(write(segment, &chunk), chunk);
+                match write(segment, &chunk) {
+                    written if lacks_room(&written) => self.core.lock().give_back(chunk),
+                    written => self.persist(written, chunk),
+                }
                 self.wake();
             }
         }
