@@ -5,6 +5,7 @@ mod log_disk;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use log_disk::{C, Driven, MemoryDisk, Model, Step, open, small_options};
@@ -156,7 +157,7 @@ async fn bytes_of_a_former_life_are_not_replayed() {
         shard.settle().await;
         if index % 20 == 0 {
             shard.step(Step::Purge(id(index - 5))).await.expect("purged");
-            tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+            tokio::time::sleep(Duration::from_millis(5)).await;
         }
         if index % 7 == 0 {
             let after = disk.after_crash(&mut rng, 1.0);
@@ -206,10 +207,30 @@ async fn a_failed_sync_is_fatal() {
         if told.load(Ordering::SeqCst) > 0 {
             break;
         }
-        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        tokio::time::sleep(Duration::from_millis(10)).await;
     }
     assert_eq!(told.load(Ordering::SeqCst), 1);
     wal.close();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_write_in_place_outlives_a_full_disk() {
+    let (disk, moment) = (MemoryDisk::default(), Duration::from_millis(50));
+    let options = WalOptions { in_place_max: Duration::MAX, ..small_options() };
+    let (wal, _) = Wal::open_on(Arc::new(disk.clone()), options).expect("opens");
+    let mut shard = Driven::new(wal.shard(ShardId(0), None), Model::default());
+    shard.step(Step::Append(vec![entry(1, 10)])).await.expect("appended");
+    // Until the thread is idle: every other step is written in place.
+    tokio::time::sleep(moment).await;
+    disk.set_full(true);
+    shard.step(Step::Append(vec![entry(2, 10)])).await.expect("queued");
+    tokio::time::sleep(moment).await;
+    assert!(shard.log.flushed().index() < Some(2));
+    disk.set_full(false);
+    shard.log.flushed().reached(2).await.expect("flushed");
+    wal.close();
+    let (_wal, logs) = open(&disk.snapshot(), small_options(), 1).await.expect("opens");
+    shard.accept(&logs[0].1, true, "after a full disk");
 }
 
 /// Whoever waits for room is told the cause too.

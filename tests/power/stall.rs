@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use crate::Machines;
 use crate::load::{Load, assert_found};
 use crate::processes::Node;
+use crate::{DISK_MEGABYTES, Machines};
 
 /// These keys are in each quarter of the slots.
 const WRITE: &str = "MSET a 1 b 1 c 1 d 1";
@@ -46,6 +46,25 @@ fn shards_go_on_without_a_leader_whose_disk_hangs() {
     };
     cluster.wait_for("each to lead a shard", |it| it.nodes.iter().all(leads));
     assert_goes_on_without(machines.by_role()[1], "{b}", &machines);
+}
+
+#[test]
+fn the_only_voter_of_a_shard_still_tells_that_its_disk_hangs() {
+    let Some(machines) = Machines::with(3, DISK_MEGABYTES, &["--set=shards.voters=1"]) else {
+        return;
+    };
+    let cluster = &machines.cluster;
+    cluster.nodes[0].expect(&["split", "--shards", "2"], 0, &[]);
+    cluster.wait_for("one voter each", |it| it.nodes[0].get("/v1/shards")["is_steady"] == true);
+    let leads = |node: &Node| node.metric("talus_shard_leads{shard=\"0\"}") == Some(1.0);
+    let voter = cluster.nodes.iter().position(leads).unwrap();
+    let load = Load::paced(&cluster.addresses(), "{b}", Duration::from_millis(10));
+    let frozen = machines.disks[voter].freeze().unwrap();
+    cluster.wait_for("it to be out", |it| !it.nodes[voter].is_ready());
+    cluster.nodes[(voter + 1) % 3].expect(&["status"], 1, &["finishes no write"]);
+    drop(frozen);
+    cluster.await_health();
+    assert_found(&cluster.nodes[voter].address(), &load.stop());
 }
 
 #[test]

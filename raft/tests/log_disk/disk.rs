@@ -31,6 +31,8 @@ struct Content {
     changes: u64,
     /// Every sync fails, though the power does not.
     syncs_fail: bool,
+    /// Nothing can be written, not even over what is there.
+    is_full: bool,
     power: Option<Power>,
 }
 
@@ -112,6 +114,11 @@ impl MemoryDisk {
     /// From now on no sync succeeds.
     pub fn fail_syncs(&self) {
         self.0.lock().syncs_fail = true;
+    }
+
+    /// Whether writes find no room from now on.
+    pub fn set_full(&self, is_full: bool) {
+        self.0.lock().is_full = is_full;
     }
 
     /// Writes, syncs, creations and so on so far.
@@ -237,6 +244,9 @@ impl DiskFile for MemoryFile {
         let mut content = self.disk.0.lock();
         if content.is_dark() {
             return Err(no_power());
+        }
+        if content.is_full {
+            return Err(ErrorKind::StorageFull.into());
         }
         let (begin, end) = (offset as usize, offset as usize + bytes.len());
         let file = &mut content.files[self.number];
