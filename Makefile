@@ -52,7 +52,7 @@ run: build
 build: setup
 	cargo build --locked --release --workspace
 
-# For production: faster than `build`, and takes a quarter of an hour more.
+# For production: faster than `build`, and takes about an hour more on two slow cores.
 LLVM = $(shell rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')
 dist: setup
 	$(call install,llvm-$(LLVM) redis-server redis-tools)
