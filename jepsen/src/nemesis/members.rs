@@ -16,8 +16,8 @@ use crate::wait::retry_for;
 
 /// How long a newcomer may take to be one of them.
 const JOIN_MAX: Duration = Duration::from_secs(10);
-/// How long the shards may take to leave a node, which is longer than a request may.
-const VACATE_MAX: Duration = Duration::from_secs(30);
+/// How long the shards may take to leave a node: some three seconds each. To give up does not stop that.
+const VACATE_MAX: Duration = Duration::from_secs(120);
 /// Before the cluster is asked again.
 const PAUSE: Duration = Duration::from_millis(100);
 
