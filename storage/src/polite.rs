@@ -1,4 +1,4 @@
-//! Work that nobody waits for lets others have the core.
+//! Work that nobody waits for goes in short turns, between which it rests or yields the core.
 //!
 //! A thread that is woken may wait for milliseconds until one that computes has used its turn up.
 //! Unlike a lower priority, to yield costs nothing where a core is free, and keeps no lock from anybody.
