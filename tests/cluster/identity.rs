@@ -68,6 +68,8 @@ fn no_acknowledged_write_is_lost_by_a_copied_directory() {
 fn an_original_that_comes_back_after_its_copy_is_refused() {
     let mut cluster = Cluster::start(3);
     assert_eq!(cluster.nodes[0].ask(&["SET", "k", "v"]), Reply::OK);
+    // Later the member may have the address of the copy.
+    let id = cluster.id(1).to_string();
     cluster.nodes.iter_mut().for_each(Node::kill);
     // Whoever gives the option is wrong.
     let mut other = Node::new(copy(&cluster, 1), &[GONE]);
@@ -88,7 +90,6 @@ fn an_original_that_comes_back_after_its_copy_is_refused() {
     assert!(status.1.contains("refused"), "{}", status.1);
     // As the warning says.
     cluster.wait_for("the alarm", |c| warnings(&c.nodes[2]).contains("two data directories"));
-    let id = cluster.id_at(&cluster.nodes[1].address()).to_string();
     let (code, text) = cluster.nodes[0].cli(&["remove", &id]);
     assert_eq!(code, 0, "{text}");
     cluster.nodes.remove(1).kill();
