@@ -12,8 +12,7 @@ use rocksdb::compaction_filter::CompactionFilter;
 use rocksdb::compaction_filter_factory::{CompactionFilterContext, CompactionFilterFactory};
 
 use crate::layout::{PREFIX_BYTES, space_in};
-use crate::pace::Pace;
-use crate::polite::Polite;
+use crate::pace::{Pace, Polite, Work};
 use crate::root::Root;
 
 /// Which spaces are dead: those ever used, but for the living.
@@ -54,12 +53,8 @@ impl CompactionFilterFactory for DropDeadSpaces {
     type Filter = Filter;
 
     fn create(&mut self, context: CompactionFilterContext) -> Filter {
-        Filter {
-            dead: self.dead.load_full(),
-            pace: self.pace.clone(),
-            is_collection: context.is_manual_compaction,
-            polite: Polite::begin(),
-        }
+        let work = if context.is_manual_compaction { Work::Collection } else { Work::Compaction };
+        Filter { dead: self.dead.load_full(), polite: Polite::begin(work, &self.pace) }
     }
 
     fn name(&self) -> &CStr {
@@ -71,19 +66,12 @@ impl CompactionFilterFactory for DropDeadSpaces {
 /// deletions, edits and older versions are not among them.
 pub(crate) struct Filter {
     dead: Arc<DeadSpaces>,
-    pace: Pace,
-    is_collection: bool,
     polite: Polite,
 }
 
 impl CompactionFilter for Filter {
     fn filter(&mut self, _level: u32, key: &[u8], value: &[u8]) -> CompactionDecision {
-        self.polite.pass(value, |turn| match self.pace.rest_after(turn) {
-            Some(rest) => std::thread::sleep(rest),
-            None if self.is_collection => std::thread::yield_now(),
-            // On a busy machine it would fall behind the writes.
-            None => {}
-        });
+        self.polite.pass(value);
         if key.len() >= PREFIX_BYTES && self.dead.contains(space_in(key)) {
             CompactionDecision::Remove
         } else {

@@ -54,7 +54,6 @@ mod options;
 mod ordered;
 mod overlay;
 mod pace;
-mod polite;
 mod prefetch;
 mod rocks;
 mod room;

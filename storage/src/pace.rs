@@ -1,8 +1,11 @@
 //! How fast compactions and the scans of a split go: slowly, unless the node has a reason to hurry.
 //!
 //! A sync of the log waits for all that the disk was given before it, so a compaction at full speed makes the slowest writes ten
-//! times slower. While little is written, compactions therefore rest after each short turn. Unlike a limit in bytes a second, that
-//! fits any disk.
+//! times slower. While little is written, compactions and scans therefore rest after each short turn. Unlike a limit in bytes a
+//! second, that fits any disk.
+//!
+//! A thread that is woken may wait for milliseconds until one that computes has used its turn up, so in a hurry most still yield the core.
+//! Unlike a lower priority, that costs nothing where a core is free, and keeps no lock from anybody.
 //!
 //! Invariants
 //! * They hurry before RocksDB would hold writes up for them, while room is wanted, and for a store that is being closed.
@@ -10,15 +13,17 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
-use crate::polite::Turns;
-
+/// So many bytes are gone through before others get their turn.
+const BYTES_A_TURN: usize = 32 << 10;
+/// What a row costs besides its bytes.
+const ROW_BYTES: usize = 256;
 /// A rest is so many times as long as the turn before it …
 const REST_PER_TURN: u32 = 3;
 /// … up to this: a longer turn was spent waiting.
 const REST_MAX: Duration = Duration::from_millis(2);
-/// Beside a scan they all but stop. It loads the machine already; and after a split, half of what they would write is about to go.
+/// Beside a scan compactions all but stop. It loads the machine already; and after a split, half of what they would write is about to go.
 const REST_BESIDE_SCAN: Duration = Duration::from_millis(20);
 /// A hurry outlasts its reason by so much, for compactions come after the writes that cause them.
 const HURRY_LINGERS: Duration = Duration::from_secs(30);
@@ -43,25 +48,18 @@ struct Reasons {
 pub(crate) struct Hurry<'p>(&'p Mutex<Reasons>);
 
 impl Pace {
-    /// Has compactions go without rests.
+    /// Has compactions and scans go without rests.
     pub fn hurry(&self) -> Hurry<'_> {
         self.reasons.lock().count += 1;
         Hurry(&self.reasons)
     }
 
-    /// How long a compaction is to rest after a turn; not at all in a hurry.
-    pub fn rest_after(&self, turn: Duration) -> Option<Duration> {
-        let usual = REST_MAX.min(turn * REST_PER_TURN);
-        let rest = if self.scans.is_taken() { REST_BESIDE_SCAN } else { usual };
+    /// How long to rest after a turn of some work; not at all in a hurry.
+    fn rest_after(&self, work: Work, turn: Duration) -> Option<Duration> {
+        let is_beside_scan = work != Work::Scan && self.scans.is_taken();
+        let rest =
+            if is_beside_scan { REST_BESIDE_SCAN } else { REST_MAX.min(turn * REST_PER_TURN) };
         (!self.hurries_at(Instant::now())).then_some(rest)
-    }
-
-    /// Rests as long as a turn of a scan took, which reads as much as a compaction but writes nothing. In a hurry it only yields.
-    pub fn make_way_in_scan(&self, turn: Duration) {
-        match self.hurries_at(Instant::now()) {
-            true => std::thread::yield_now(),
-            false => std::thread::sleep(REST_MAX.min(turn)),
-        }
     }
 
     fn hurries_at(&self, now: Instant) -> bool {
@@ -75,6 +73,70 @@ impl Drop for Hurry<'_> {
         let mut reasons = self.0.lock();
         reasons.count -= 1;
         reasons.last_ended = Some(Instant::now());
+    }
+}
+
+/// Has the stores of a node clear up one at a time. A split leaves work to several at once, which would take all cores.
+#[derive(Clone, Default)]
+pub(crate) struct Turns(Arc<Mutex<()>>);
+
+impl Turns {
+    /// Waits for one, until it `must_stop`.
+    pub fn take(&self, must_stop: impl Fn() -> bool) -> Option<MutexGuard<'_, ()>> {
+        const LOOK_AFTER: Duration = Duration::from_millis(20);
+        std::iter::repeat(())
+            .take_while(|()| !must_stop())
+            .find_map(|()| self.0.try_lock_for(LOOK_AFTER))
+    }
+
+    /// Whether somebody has one.
+    pub fn is_taken(&self) -> bool {
+        self.0.is_locked()
+    }
+}
+
+/// Why many rows are gone through.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Work {
+    /// One that RocksDB has begun, because of writes.
+    Compaction,
+    /// A compaction that collects garbage.
+    Collection,
+    /// To count foreign keys, or to bury their values.
+    Scan,
+}
+
+/// One who goes through many rows.
+pub(crate) struct Polite {
+    work: Work,
+    pace: Pace,
+    bytes: usize,
+    turn_begun: Instant,
+}
+
+impl Polite {
+    pub fn begin(work: Work, pace: &Pace) -> Self {
+        Self { work, pace: pace.clone(), bytes: 0, turn_begun: Instant::now() }
+    }
+
+    /// Counts a row with this value. Returns whether that has ended a turn.
+    pub fn pass(&mut self, value: &[u8]) -> bool {
+        self.bytes += ROW_BYTES + value.len();
+        let is_over = self.bytes >= BYTES_A_TURN;
+        if is_over {
+            self.make_way();
+            (self.bytes, self.turn_begun) = (0, Instant::now());
+        }
+        is_over
+    }
+
+    fn make_way(&self) {
+        match self.pace.rest_after(self.work, self.turn_begun.elapsed()) {
+            Some(rest) => std::thread::sleep(rest),
+            // On a busy machine it would fall behind the writes.
+            None if self.work == Work::Compaction => {}
+            None => std::thread::yield_now(),
+        }
     }
 }
 
@@ -117,8 +179,10 @@ mod tests {
         let (_scan, begun) = (pace.scans.take(|| false), Instant::now());
         assert!(rocks.compact(Column::Chunks, &FIRST_BYTES));
         assert!(begun.elapsed() >= 10 * REST_BESIDE_SCAN);
-        let _hurry = pace.hurry();
-        assert_eq!(pace.rest_after(REST_MAX), None);
+        let turn = REST_MAX / 10;
+        assert_eq!(pace.rest_after(Work::Scan, turn), Some(turn * REST_PER_TURN));
+        let _hurry = store.hurry();
+        assert_eq!([Work::Compaction, Work::Scan].map(|it| pace.rest_after(it, turn)), [None; 2]);
     }
 
     #[test]

@@ -17,7 +17,7 @@ use crate::core::Core;
 use crate::error::{Fault, Result};
 use crate::header::Entry;
 use crate::layout::{RowKey, slot_in, space_in};
-use crate::polite::Polite;
+use crate::pace::{Polite, Work};
 use crate::rocks::Rocks;
 use crate::root::{Reader, Root, Space};
 use crate::row::Column;
@@ -104,9 +104,9 @@ fn count(
 ) -> Result<()> {
     let mut rows =
         snapshot.rows(Column::Meta, &slots.start.to_be_bytes(), Some(&slots.end.to_be_bytes()));
-    let (mut polite, Core { pace, signal, .. }) = (Polite::begin(), snapshot.core);
+    let mut polite = Polite::begin(Work::Scan, &snapshot.core.pace);
     while let Some((key, value)) = rows.item() {
-        if polite.pass(value, |turn| pace.make_way_in_scan(turn)) && signal.is_stopping() {
+        if polite.pass(value) && snapshot.core.signal.is_stopping() {
             return Err(Fault::Stopped("the store is being closed".into()).into());
         }
         let id = space_in(key);

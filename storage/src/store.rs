@@ -155,6 +155,12 @@ impl Store {
         collect::collect_all(&self.core, || false)
     }
 
+    /// Has the compactions and scans of its node go without the rests that they take for the sake of clients, until some time
+    /// after the result is dropped.
+    pub fn hurry(&self) -> impl Sized {
+        self.core.pace.hurry()
+    }
+
     /// Has no compaction begin that might not fit into so many bytes, by the [figures](Self::stats) of this store and
     /// of `all` on its disk: while one fills the disk, all else fails. To be called while room is short: those that do run
     /// hurry for a while.
