@@ -48,6 +48,7 @@ pub fn copy(
 
 /// Consensus begins with a snapshot, and a parent takes none before it is settled. Its child is founded with it.
 fn settle(store: &Store) -> io::Result<Txn<'_>> {
+    let _nobody_is_served = store.hurry();
     let foreign = store.count_foreign().map_err(fault)?;
     let mut txn = store.begin();
     txn.settle(&foreign).map_err(fault)?;

@@ -53,6 +53,10 @@ pub(super) async fn run(server: Arc<Server>) {
         }
         let shards = server.shards.load_full();
         for replica in shards.replicas().iter().filter(|it| may_have_too_many(&server, it)) {
+            if !replica.current.load().is_settled() {
+                // Nothing is evicted before its keys are counted.
+                drop(replica.current.load().hurry());
+            }
             sizes.take_if(|it| it.taken.elapsed() > SIZES_AGE_MAX / 2);
             let sizes = match &sizes {
                 Some(sizes) => sizes,
