@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use proto::node::v1::SnapshotFile;
+use rustix::fs::{Advice, fadvise};
 
 use super::Manifest;
 
@@ -89,6 +90,8 @@ pub(super) fn held_alone(data: &Path) -> io::Result<(u64, u64)> {
 /// Size and CRC32 of a file.
 pub(super) fn checksum(path: &Path) -> io::Result<(u64, u32)> {
     let mut file = File::open(path)?;
+    // Or Linux would read far ahead, and keep the disk busy during the rests.
+    let _ = fadvise(&file, 0, None, Advice::Random);
     let mut buffer = vec![0; BUFFER];
     let (mut size, mut crc) = (0, crc32fast::Hasher::new());
     loop {
