@@ -21,6 +21,7 @@ use tonic::transport::server::Connected;
 use tonic::transport::{Channel, Endpoint};
 
 use crate::options::COMMAND_BYTES_MAX;
+use crate::runtime::for_snapshots;
 use crate::types::Node;
 
 /// What a connection is for.
@@ -103,7 +104,7 @@ struct Inner {
 }
 
 impl Peers {
-    /// Connections that are driven by the runtime behind `handle`.
+    /// Connections that are driven by the runtime behind `handle`, but for those that send snapshots.
     pub fn new(handle: Handle, options: PeerOptions) -> Self {
         Self(Arc::new(Inner { handle, options, dial: None, channels: Mutex::default() }))
     }
@@ -144,7 +145,10 @@ impl Peers {
             return Ok(channel.clone());
         }
         let endpoint = self.endpoint(address).ok_or_else(|| BadAddress(address.to_owned()))?;
-        let _runtime = self.0.handle.enter();
+        let _runtime = match purpose {
+            Purpose::Snapshot => for_snapshots(self.handle()).enter(),
+            _ => self.handle().enter(),
+        };
         let channel = match &self.0.dial {
             None => endpoint.connect_lazy(),
             Some(dial) => endpoint.connect_with_connector_lazy(Dialer(Arc::clone(dial))),

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use proto::node::v1::consensus_client::ConsensusClient;
 use proto::node::v1::{Route, SnapshotChunk, SnapshotOffer, SnapshotWant};
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
@@ -21,6 +22,7 @@ use super::{Manifest, SnapshotDir};
 use crate::beside::blocking;
 use crate::convert::{required_vote, vote_out};
 use crate::options::Options;
+use crate::runtime::for_snapshots;
 use crate::stage::{Meter, OnStage, Stage};
 use crate::types::{ShardId, Vote};
 
@@ -74,7 +76,7 @@ pub(crate) async fn send(
         chunks,
         meter: Meter(on_stage.clone()),
     };
-    let producer = tokio::spawn(producer.run(wants.files));
+    let producer = for_snapshots(&Handle::current()).spawn(producer.run(wants.files));
     let abort = producer.abort_handle();
     let _abort = AbortOnDrop(abort);
     let answer = client.send_snapshot(ReceiverStream::new(stream));

@@ -77,6 +77,24 @@ async fn a_lagging_learner_resumes_a_broken_transfer_under_writes() {
     eventually("the copy it was installed from to go", || !copy.exists()).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_snapshot_is_sent_without_the_thread_of_consensus() {
+    let leader =
+        alone_with(Options { snapshot_bytes_per_second: Some(2 << 20), ..options() }).await;
+    fill(&leader, (8 << 20) / ITEM).await;
+    leader.consensus.snapshot(LONG).await.expect("taken");
+    eventually("a purge", || leader.consensus.status().purged > 0).await;
+    let mut learner = Disk::new(2).await;
+    let proxy = learner.proxy().await;
+    let learner = learner.start(options()).await;
+    leader.consensus.add_learner(2, info(proxy.address)).await.expect("added");
+    eventually("its first chunks", || proxy.forwarded() > 256 << 10).await;
+    let held = leader.hold_up();
+    eventually("all chunks", || proxy.forwarded() > 8 << 20).await;
+    drop(held);
+    eventually("the snapshot", || learner.items() == leader.items()).await;
+}
+
 /// It answers every append, each a little late, so that nothing else ends the stream to it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_slow_member_keeps_no_log_from_being_purged() {

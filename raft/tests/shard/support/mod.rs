@@ -135,6 +135,13 @@ impl TestNode {
         self.runtime.as_ref().map_or(0, |runtime| runtime.metrics().num_alive_tasks())
     }
 
+    /// Keeps its thread of consensus from doing anything, until the result is dropped.
+    pub fn hold_up(&self) -> std::sync::mpsc::Sender<()> {
+        let (held, released) = std::sync::mpsc::channel();
+        self.runtime.as_ref().expect("runs").spawn(async move { released.recv() });
+        held
+    }
+
     pub fn items(&self) -> Vec<Bytes> {
         self.list.lock().items.clone()
     }
