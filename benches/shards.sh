@@ -167,13 +167,18 @@ beside_a_writer() {
   awk -F, 'END { print $4, $7, $9 }' "$dir/writer"
 }
 
+# Hundredths of a second for which a virtual machine has waited for its host, over all cores.
+stolen() { awk '$1 == "cpu" { print $9 }' /proc/stat; }
+
 # WHAT COMMAND...; `usual` is the p99 at rest
 print_beside_a_writer() {
-  local took p99 most
+  local took p99 most before
+  before=$(stolen)
   read -r took p99 most < <(beside_a_writer "${@:2}")
   print_row "$1, s" "$took" – – –
   print_row 'p99 of one writer meanwhile and before, µs' "$p99" "$usual" "$(awk "BEGIN { printf \"%.2f\", $p99 / $usual }")" '<= 2'
   print_row 'its slowest write meanwhile, µs' "$most" – – –
+  print_row 'what the host took away meanwhile, % of a core' "$(awk "BEGIN { printf \"%.1f\", ($(stolen) - $before) / $took }")" – – –
 }
 
 # Until the first node has neither read nor written a megabyte for five seconds; it fails after a quarter of an hour.
@@ -200,6 +205,8 @@ row_split-and-move() {
   # Until compactions hurry no more.
   await_rest
   sleep 25
+  measure_at_rest
+  print_beside_a_writer 'nothing at all, which shows the noise' sleep 60
   measure_at_rest
   print_beside_a_writer "split of $keys keys of 4 KB in two, until each half has deleted the other" cluster_at 0 split --shards 2
   print_beside_a_writer 'the time after it, in which the halves compact' sleep 60
