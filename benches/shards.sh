@@ -2,7 +2,7 @@
 #
 # shellcheck shell=bash disable=SC2154,SC2317 # compare.sh has the variables, and calls rows by name
 
-all+=(shards shards-3 shards-idle shards-failover disk-hang split-and-move)
+all+=(shards shards-3 shards-idle shards-failover disk-hang split-and-move split-and-move-in-turns)
 
 # N ARGUMENT...: talus cluster, at the node of that number
 cluster_at() { "$bin/talus" cluster "${@:2}" --url "http://127.0.0.1:$((port + 10 * $1 + 1))"; }
@@ -160,10 +160,11 @@ row_shards-failover() {
   print_row 'the same once, when they have closed their files, ms' "$(<"$dir/without.closed")" – – –
 }
 
+writer=("$bin/examples/load" --mode redis-set --clients 1 --warm-up 0 --until-eof --addresses)
+
 # COMMAND...: how many seconds it takes, then of one writer meanwhile, in µs, the p99 and the most
 beside_a_writer() {
-  local writer=(--mode redis-set --addresses "$talus" --clients 1 --warm-up 0 --until-eof)
-  "$@" | "$bin/examples/load" "${writer[@]}" >"$dir/writer"
+  "$@" | "${writer[@]}" "$talus" >"$dir/writer"
   awk -F, 'END { print $4, $7, $9 }' "$dir/writer"
 }
 
@@ -181,16 +182,20 @@ print_beside_a_writer() {
   print_row 'what the host took away meanwhile, % of a core' "$(awk "BEGIN { printf \"%.1f\", ($(stolen) - $before) / $took }")" – – –
 }
 
-# Until the first node has neither read nor written a megabyte for five seconds; it fails after a quarter of an hour.
+# [N]: until the first node, or that one, has neither read nor written a megabyte for five seconds; it fails after a quarter of an hour.
 await_rest() {
-  local before=-2 end=$((SECONDS + 900))
-  megabytes() { awk '/^[rw]char/ { sum += $2 } END { printf "%d", sum / 1e6 }' "/proc/${pids[talus0]}/io"; }
+  local before=-2 end=$((SECONDS + 900)) pid=${pids[talus${1:-0}]}
+  megabytes() { awk '/^[rw]char/ { sum += $2 } END { printf "%d", sum / 1e6 }' "/proc/$pid/io"; }
   while (($(megabytes) > before + 1)); do
     ((SECONDS < end)) || return
     before=$(megabytes)
     sleep 5
   done
 }
+
+# N
+id_of() { redis-cli -p $((port + 10 * $1)) info | tr -d '\r' | sed -n 's/^raft_node_id://p'; }
+two_voters() { cluster_at "$1" status | grep -q 'of 2 voters, 2 there'; }
 
 row_split-and-move() {
   local begin id usual
@@ -212,10 +217,9 @@ row_split-and-move() {
   print_beside_a_writer 'the time after it, in which the halves compact' sleep 60
   begin=$EPOCHREALTIME
   talus_node 1 --join "$talus" --set shards.voters=1 --set shards.move_bytes_per_s=0
-  two_voters() { cluster status | grep -q 'of 2 voters, 2 there'; }
-  await talus1 two_voters
+  await talus1 two_voters 0
   print_row 'a node joins after that, s' "$(since "$begin")" – – –
-  id=$(redis-cli -p $((port + 10)) info | tr -d '\r' | sed -n 's/^raft_node_id://p')
+  id=$(id_of 1)
   measure_at_rest
   print_beside_a_writer 'move of one half to another node, at 32 MB/s' cluster_at 0 move 8192 --from 1 --to "$id"
   # A compaction would remove files under the copy.
@@ -228,4 +232,50 @@ row_split-and-move() {
   print_row "cp and sync of its files ($(du -sm "$dir/copy" | cut -f1) MiB), s" "$(since "$begin")" – – –
   measure_at_rest
   print_beside_a_writer 'move back, without a limit' cluster_at 0 move 8192 --from "$id" --to 1
+}
+
+# SIGNAL N: to the node of that number, the one that has joined it, and their writer
+signal_side() { kill -s "$1" "${pids[writer$2]}" "${pids[talus$2]}" ${pids[talus$(($2 + 1))]:+"${pids[talus$(($2 + 1))]}"}; }
+
+# WHAT COMMAND...: nodes 0 and 2 have a writer each, and take turns until the command ends. A pause makes one write slow, on either side.
+print_beside_a_twin() {
+  local work n input inputs=() ours theirs
+  "${@:2}" >/dev/null &
+  work=$!
+  for n in 0 2; do
+    exec {input}> >(exec "${writer[@]}" "127.0.0.1:$((port + 10 * n))" >"$dir/writer$n")
+    pids[writer$n]=$! inputs+=("$input")
+  done
+  while kill -0 "$work" 2>/dev/null; do
+    signal_side STOP 2 && signal_side CONT 0 && sleep 0.5
+    signal_side STOP 0 && signal_side CONT 2 && sleep 0.5
+  done
+  signal_side CONT 0
+  for input in "${inputs[@]}"; do exec {input}>&-; done
+  for n in "$work" "${pids[writer0]}" "${pids[writer2]}"; do wait "$n"; done
+  ours=$(awk -F, 'END { print $7 }' "$dir/writer0") theirs=$(awk -F, 'END { print $7 }' "$dir/writer2")
+  print_row "p99 of one writer $1 and at a twin, µs" "$ours" "$theirs" "$(awk "BEGIN { printf \"%.2f\", $ours / $theirs }")" '<= 2'
+}
+
+# The same against a cluster that does nothing else, so that a host which is slow for a minute is slow for both.
+row_split-and-move-in-turns() {
+  local n options=(--set shards.voters=1 --set raft.election_timeout_min_ms=4000 --set raft.election_timeout_max_ms=8000)
+  keys=$(scaled 1250000)
+  for n in 0 2; do
+    talus_node "$n" "${options[@]}"
+    await "talus$n" cluster_at "$n" health
+    fill redis-set "127.0.0.1:$((port + 10 * n))" --value-bytes 4096
+    await_rest "$n"
+  done
+  # Until compactions hurry no more.
+  sleep 25
+  print_beside_a_twin 'at rest' sleep 30
+  print_beside_a_twin "in a split of $keys keys of 4 KB" split_into 2 0
+  split_into 2 2
+  for n in 0 2; do
+    talus_node $((n + 1)) --join "127.0.0.1:$((port + 10 * n))" "${options[@]}"
+    await "talus$((n + 1))" two_voters "$n"
+    await_rest "$n"
+  done
+  print_beside_a_twin 'in a move of one half at 32 MB/s' cluster_at 0 move 8192 --from 1 --to "$(id_of 1)"
 }
