@@ -75,8 +75,12 @@ new_group() {
   echo $((group_megabytes << 20)) >"${groups[-1]}/$limit"
 }
 
-cluster() { "$bin/talus" cluster "$1" --url "http://127.0.0.1:$((port + 1))"; }
-three_voters() { cluster status | grep -q 'of 3 voters, 3 there'; }
+# N ARGUMENT...: talus cluster, at the node of that number
+cluster_at() { "$bin/talus" cluster "${@:2}" --url "http://127.0.0.1:$((port + 10 * $1 + 1))"; }
+cluster() { cluster_at 0 "$1"; }
+# COUNT N
+has_voters() { cluster_at "$2" status | grep -q "of $1 voters, $1 there"; }
+three_voters() { has_voters 3 0; }
 leader() { cluster status | grep ' leader ' | grep -o '127[0-9.:]*'; }
 
 # OPTION...

@@ -4,9 +4,6 @@
 
 all+=(shards shards-3 shards-idle shards-failover disk-hang split-and-move split-and-move-in-turns)
 
-# N ARGUMENT...: talus cluster, at the node of that number
-cluster_at() { "$bin/talus" cluster "${@:2}" --url "http://127.0.0.1:$((port + 10 * $1 + 1))"; }
-
 # COUNT N
 split_into() { cluster_at "$2" split --shards "$1" >/dev/null 2>&1; }
 
@@ -195,7 +192,6 @@ await_rest() {
 
 # N
 id_of() { redis-cli -p $((port + 10 * $1)) info | tr -d '\r' | sed -n 's/^raft_node_id://p'; }
-two_voters() { cluster_at "$1" status | grep -q 'of 2 voters, 2 there'; }
 
 row_split-and-move() {
   local begin id usual
@@ -217,7 +213,7 @@ row_split-and-move() {
   print_beside_a_writer 'the time after it, in which the halves compact' sleep 60
   begin=$EPOCHREALTIME
   talus_node 1 --join "$talus" --set shards.voters=1 --set shards.move_bytes_per_s=0
-  await talus1 two_voters 0
+  await talus1 has_voters 2 0
   print_row 'a node joins after that, s' "$(since "$begin")" – – –
   id=$(id_of 1)
   measure_at_rest
@@ -274,7 +270,7 @@ row_split-and-move-in-turns() {
   split_into 2 2
   for n in 0 2; do
     talus_node $((n + 1)) --join "127.0.0.1:$((port + 10 * n))" "${options[@]}"
-    await "talus$((n + 1))" two_voters "$n"
+    await "talus$((n + 1))" has_voters 2 "$n"
     await_rest "$n"
   done
   print_beside_a_twin 'in a move of one half at 32 MB/s' cluster_at 0 move 8192 --from 1 --to "$(id_of 1)"
