@@ -70,6 +70,9 @@ mean() { awk '{ sum += $1 } END { printf "%d\n", sum / NR }'; }
 # WHAT TALUS PEER RATIO TARGET
 print_row() { printf '| %s | %s | %s | %s | %s |\n' "$@"; }
 
+# WHAT OURS THEIRS TARGET
+print_ratio() { print_row "$1" "${2%.*}" "${3%.*}" "$(awk "BEGIN { printf \"%.2f\", $2 / $3 }")" "$4"; }
+
 # WHAT TARGET [STATISTIC]: of what the row's `ours` and `theirs` print, in turns
 compare() {
   local _
@@ -86,7 +89,7 @@ print_pair() {
   local a b
   a=$("${4:-median}" <"$dir/$3.ours")
   b=$("${4:-median}" <"$dir/$3.theirs")
-  print_row "$1" "${a%.*}" "${b%.*}" "$(awk "BEGIN { printf \"%.2f\", $a / $b }")" "$2"
+  print_ratio "$1" "$a" "$b" "$2"
 }
 
 # WHAT TARGET COMMAND CLIENTS PIPELINE REQUESTS REDIS_OPTION...

@@ -174,7 +174,7 @@ print_beside_a_writer() {
   before=$(stolen)
   read -r took p99 most < <(beside_a_writer "${@:2}")
   print_row "$1, s" "$took" – – –
-  print_row 'p99 of one writer meanwhile and before, µs' "$p99" "$usual" "$(awk "BEGIN { printf \"%.2f\", $p99 / $usual }")" '<= 2'
+  print_ratio 'p99 of one writer meanwhile and before, µs' "$p99" "$usual" '<= 2'
   print_row 'its slowest write meanwhile, µs' "$most" – – –
   print_row 'what the host took away meanwhile, % of a core' "$(awk "BEGIN { printf \"%.1f\", ($(stolen) - $before) / $took }")" – – –
 }
@@ -250,7 +250,7 @@ print_beside_a_twin() {
   for input in "${inputs[@]}"; do exec {input}>&-; done
   for n in "$work" "${pids[writer0]}" "${pids[writer2]}"; do wait "$n"; done
   ours=$(awk -F, 'END { print $7 }' "$dir/writer0") theirs=$(awk -F, 'END { print $7 }' "$dir/writer2")
-  print_row "p99 of one writer $1 and at a twin, µs" "$ours" "$theirs" "$(awk "BEGIN { printf \"%.2f\", $ours / $theirs }")" '<= 2'
+  print_ratio "p99 of one writer $1 and at a twin, µs" "$ours" "$theirs" '<= 2'
 }
 
 # The same against a cluster that does nothing else, so that a host which is slow for a minute is slow for both.
