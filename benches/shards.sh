@@ -193,6 +193,14 @@ await_rest() {
 # N
 id_of() { redis-cli -p $((port + 10 * $1)) info | tr -d '\r' | sed -n 's/^raft_node_id://p'; }
 
+# N OPTION...: a node with all `keys`, at rest
+start_filled() {
+  talus_node "$@"
+  await "talus$1" cluster_at "$1" health
+  fill redis-set "127.0.0.1:$((port + 10 * $1))" --value-bytes 4096
+  await_rest "$1"
+}
+
 row_split-and-move() {
   local begin id usual
   # The best of three, so that a bad moment before does not flatter what follows.
@@ -201,10 +209,8 @@ row_split-and-move() {
     usual=$(for _ in 1 2 3; do beside_a_writer sleep 5; done | cut -d' ' -f2 | sort -n | sed -n 1p)
   }
   keys=$(scaled 1250000)
-  one_talus --set shards.voters=1
-  fill redis-set "$talus" --value-bytes 4096
+  start_filled 0 --set shards.voters=1
   # Until compactions hurry no more.
-  await_rest
   sleep 25
   measure_at_rest
   print_beside_a_writer 'nothing at all, which shows the noise' sleep 60
@@ -257,12 +263,7 @@ print_beside_a_twin() {
 row_split-and-move-in-turns() {
   local n options=(--set shards.voters=1 --set raft.election_timeout_min_ms=4000 --set raft.election_timeout_max_ms=8000)
   keys=$(scaled 1250000)
-  for n in 0 2; do
-    talus_node "$n" "${options[@]}"
-    await "talus$n" cluster_at "$n" health
-    fill redis-set "127.0.0.1:$((port + 10 * n))" --value-bytes 4096
-    await_rest "$n"
-  done
+  for n in 0 2; do start_filled "$n" "${options[@]}"; done
   # Until compactions hurry no more.
   sleep 25
   print_beside_a_twin 'at rest' sleep 30
