@@ -268,6 +268,8 @@ row_split-and-move-in-turns() {
   sleep 25
   print_beside_a_twin 'at rest' sleep 30
   print_beside_a_twin "in a split of $keys keys of 4 KB" split_into 2 0
+  # Each side runs half of the time.
+  print_beside_a_twin 'in the minute after it' sleep 120
   split_into 2 2
   for n in 0 2; do
     talus_node $((n + 1)) --join "127.0.0.1:$((port + 10 * n))" "${options[@]}"
