@@ -1,5 +1,7 @@
 //! Shards split and their replicas move, and clients see what they would of one shard.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -193,6 +195,36 @@ fn digests(node: &Node) -> Vec<Reply> {
     requests.chunks(50).flat_map(|some| client.pipeline(some).unwrap()).collect()
 }
 
+/// Small and large values of several types, which no load touches.
+fn write_still_keys(node: &Node) {
+    let mut client = node.client().unwrap();
+    let commands = ["HSET", "ZADD", "RPUSH", "SADD", "PFADD", "XADD", "SETRANGE"];
+    for (n, command) in commands.into_iter().cycle().take(140).enumerate() {
+        let pairs = (0..[2, 600][n % 2]).map(|it| format!("{it} element{it}"));
+        let pairs = Vec::from_iter(pairs).join(" ");
+        let rest = match command {
+            "XADD" => format!("1-1 {pairs}"),
+            "SETRANGE" => format!("{} end", 10 * pairs.len()),
+            _ => pairs,
+        };
+        let reply = say(&mut client, &format!("{command} still:{n} {rest}"));
+        assert!(reply.starts_with(|it: char| it.is_ascii_digit()), "{reply}");
+    }
+}
+
+/// Those that are found, with the digests of their values, by ranges of 1024 slots.
+fn still_digests(node: &Node) -> BTreeMap<u16, Vec<String>> {
+    let mut ranges = BTreeMap::<_, Vec<_>>::new();
+    for key in node.say("KEYS still:*").split(' ') {
+        let digest = node.say(&format!("DEBUG DIGEST-VALUE {key}"));
+        assert_eq!(digest.len(), 40, "{key}: {digest}");
+        let range = ranges.entry(storage::slot_of(key.as_bytes()) / 1024).or_default();
+        range.push(format!("{key} {digest}"));
+    }
+    ranges.values_mut().for_each(|keys| keys.sort());
+    ranges
+}
+
 /// What no random request does, for as long as `goes_on`: one client waits for what another adds behind a WATCH.
 fn wait_watch_and_expire(clients: [Client; 2], name: &str, goes_on: impl Fn() -> bool) {
     let [mut waiter, mut writer] = clients;
@@ -238,6 +270,9 @@ fn grow_and_shrink(cluster: &mut Cluster) {
 #[test]
 fn three_nodes_grow_to_six_with_sixteen_shards_and_shrink_and_no_request_fails() {
     let (mut cluster, model) = (Cluster::start(3), Cluster::start(1));
+    [&cluster, &model].into_iter().for_each(|it| write_still_keys(&it.nodes[0]));
+    let before = still_digests(&cluster.nodes[0]);
+    assert_eq!(before.len(), 16, "each shard is to have some");
     let (addresses, pause) = (cluster.addresses(), std::time::Duration::from_millis(20));
     let (load, counting) =
         (Load::paced(&addresses, "w", pause), Counting::start(&addresses[2..], "count"));
@@ -256,6 +291,7 @@ fn three_nodes_grow_to_six_with_sixteen_shards_and_shrink_and_no_request_fails()
     assert_found(&addresses[0], &tallies);
     assert_eq!(node.say("GET count"), counted.to_string());
     assert!(digests(node) == digests(&model.nodes[0]), "the data differ");
+    assert_eq!(still_digests(node), before);
     let written: usize = tallies.iter().map(|it| it.acknowledged.len()).sum();
     let size = |node: &Node| node.say("DBSIZE").parse::<usize>().unwrap();
     assert_eq!(size(node), size(&model.nodes[0]) + written + 1);
