@@ -2,7 +2,7 @@
 #
 # shellcheck shell=bash disable=SC2154,SC2317 # compare.sh has the variables, and calls rows by name
 
-all+=(shards shards-3 shards-idle shards-failover disk-hang split-and-move split-and-move-in-turns)
+all+=(shards shards-3 shards-idle shards-failover disk-hang split-and-move split-and-move-in-turns growth)
 
 # COUNT N
 split_into() { cluster_at "$2" split --shards "$1" >/dev/null 2>&1; }
@@ -201,13 +201,14 @@ start_filled() {
   await_rest "$1"
 }
 
+# Sets `usual` to the best of three, so that a bad moment before does not flatter what follows.
+measure_at_rest() {
+  await_rest
+  usual=$(for _ in 1 2 3; do beside_a_writer sleep 5; done | cut -d' ' -f2 | sort -n | sed -n 1p)
+}
+
 row_split-and-move() {
   local begin id usual
-  # The best of three, so that a bad moment before does not flatter what follows.
-  measure_at_rest() {
-    await_rest
-    usual=$(for _ in 1 2 3; do beside_a_writer sleep 5; done | cut -d' ' -f2 | sort -n | sed -n 1p)
-  }
   keys=$(scaled 1250000)
   start_filled 0 --set shards.voters=1
   # Until compactions hurry no more.
@@ -277,4 +278,24 @@ row_split-and-move-in-turns() {
     await_rest "$n"
   done
   print_beside_a_twin 'in a move of one half at 32 MB/s' cluster_at 0 move 8192 --from 1 --to "$(id_of 1)"
+}
+
+row_growth() {
+  local n usual before
+  megabytes_at_first() { du -scm "$dir"/talus0/life-1/shard-* | awk 'END { print $1 }'; }
+  keys=$(scaled 250000)
+  three_talus
+  fill redis-set "$talus" --value-bytes 4096
+  # Until compactions hurry no more.
+  sleep 30
+  measure_at_rest
+  before=$(megabytes_at_first)
+  print_beside_a_writer "three nodes with $keys keys of 4 KB split into 16 shards" split_into 16 0
+  for n in 3 4 5; do talus_node "$n" --join "$talus"; done
+  are_six() { cluster_at 0 health | grep -q '^healthy: 6 of 6'; }
+  await talus0 are_six
+  measure_at_rest
+  print_beside_a_writer 'their spread over six nodes' cluster_at 0 balance --start
+  await_rest
+  print_ratio 'files of the first node after that and before, MiB' "$(megabytes_at_first)" "$before" –
 }
