@@ -179,9 +179,14 @@ impl<S: StateMachine> Consensus<S> {
         }
     }
 
-    /// Stands for election until somebody leads, or others would stand by themselves. For a shard that was just born:
-    /// it has had no leader whom anybody should wait for.
-    pub async fn campaign(&self) {
+    /// If the shard has had no election, a voter stands until somebody leads, or others would stand by themselves: there is no
+    /// leader whom anybody should wait for.
+    pub async fn campaign_if_newborn(&self) {
+        // Not by the status, which is empty for a moment after the start.
+        let term = self.raft().with_raft_state(|state| state.vote_ref().leader_id.term).await;
+        if !matches!(term, Ok(0)) {
+            return;
+        }
         let (begun, mut pause) = (Instant::now(), Duration::from_millis(10));
         while begun.elapsed() < self.options().lease() && self.status().leader.is_none() {
             // Consensus that has stopped says so elsewhere.

@@ -217,6 +217,14 @@ fn paths_in(dir: PathBuf) -> impl Iterator<Item = PathBuf> {
 }
 
 #[test]
+fn no_child_waits_for_an_election_timeout() {
+    let never = ["raft.election_timeout_min_ms=300000", "raft.election_timeout_max_ms=600000"];
+    let cluster = Cluster::start_with(3, &["--set", never[0], "--set", never[1]]);
+    cluster.nodes[0].expect(&["split", "--shards", "8", "--no-wait"], 0, &[]);
+    await_steady(&cluster, 8);
+}
+
+#[test]
 fn a_shard_splits_only_when_its_next_leader_would_have_a_snapshot_to_send() {
     let cluster = Cluster::start(2);
     cluster.nodes[0].expect(&["split", "--shards", "2", "--no-wait"], 0, &[]);

@@ -69,8 +69,8 @@ async fn open(parts: &Parts, shard: ShardId, member: NodeId) -> io::Result<()> {
     let parent = parts.replica(before.map_or(ShardId::SYSTEM, |slot| parts.shard_of(slot)));
     let consensus = parts.open(shard, member).await?.consensus.clone();
     let parent_leads = parent.is_some_and(|it| it.consensus.status().is_leader());
-    if parent_leads && consensus.glance(rules::is_newborn) {
-        tokio::spawn(async move { consensus.campaign().await });
+    if parent_leads {
+        tokio::spawn(async move { consensus.campaign_if_newborn().await });
     }
     Ok(())
 }

@@ -276,8 +276,8 @@ impl Host {
         let parent = if first == 0 { Some(Arc::clone(system)) } else { parent.replica() };
         let Some(parent) = parent else { return Ok(()) };
         consensus.inherit_checksums(&parent.consensus);
-        if parent.leads() && consensus.glance(rules::is_newborn) {
-            tokio::spawn(async move { consensus.campaign().await });
+        if parent.leads() {
+            tokio::spawn(async move { consensus.campaign_if_newborn().await });
         }
         Ok(())
     }

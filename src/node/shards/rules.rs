@@ -70,11 +70,6 @@ pub fn is_removed(map: &Map, shard: ShardId, listed: Listed) -> bool {
     row.is_some_and(|row| row.version > listed.since && !names(row))
 }
 
-/// Whether a replica votes in a shard that has had no election: it stands at once where its parent leads.
-pub fn is_newborn(status: &Status) -> bool {
-    status.term == 0 && status.voters.contains(&status.node)
-}
-
 /// The row of a shard with data, by a status of its leader; none at others, and while its members change.
 pub fn row_of(status: &Status, store: &Store, bytes: Option<u64>) -> Option<Row> {
     let is_steady = status.is_leader() && !status.is_joint() && status.are_members_applied();
