@@ -108,7 +108,7 @@ fn fill(parent: &Store, home: &Home, slots: Range<u16>, record: &Bytes) -> io::R
     let child = home.open()?;
     broken::spoil_child(&child, &slots)?;
     let mut txn = child.begin();
-    txn.narrow(slots);
+    txn.narrow(slots.clone());
     // A node counts its batches from 1 in each shard.
     sessions::forget_all(&mut txn)?;
     if Mutant::RetryAgainInChild.is_on() {
@@ -117,7 +117,7 @@ fn fill(parent: &Store, home: &Home, slots: Range<u16>, record: &Bytes) -> io::R
     child.commit(txn, record.clone()).map_err(fault)?;
     child.close().map_err(unless_full)?;
     if !Mutant::ChildOfOlderState.is_on() {
-        parent.leave_cache_to(&dir, record.clone());
+        parent.leave_cache_to(&dir, slots, record.clone());
     }
     dir.parent().map_or(Ok(()), sync_dir)
 }

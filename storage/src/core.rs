@@ -168,7 +168,7 @@ impl Core {
         rocks.drop_dead_spaces(&[])?;
         Ok(Self {
             id: shared.next_store(),
-            lineage: Lineage::of(dir, &published, shared),
+            lineage: Lineage::of(dir, &mut published, shared),
             dead_values: DeadValues::left_in(&*rocks.readable()?)?,
             only_slots: Mutex::new(noted_slots(&*rocks.readable()?, UNCOLLECTED_KEY)?),
             rocks,

@@ -2,7 +2,7 @@
 //!
 //! A Bloom filter in which all bits of a key are in one word: one look into memory. A store that begins
 //! empty knows all its keys. One that is opened with keys learns them in the background, and so does one
-//! most of whose keys are gone, for none ever leaves the filter, and one that has split, with a smaller filter.
+//! most of whose keys are gone, for none ever leaves the filter. Both sides of a split go on with that of the parent, folded.
 //!
 //! Invariants
 //! * Every key that was published since the filter was begun is in it; once it is complete, every key
@@ -11,9 +11,10 @@
 
 use std::time::{Duration, Instant};
 
-use crate::core::Core;
+use crate::core::{Core, Published};
 use crate::error::Result;
 use crate::layout::space_in;
+use crate::pace::{Polite, Work};
 use crate::root::Root;
 use crate::row::{Column, hash, prefetch};
 use crate::slot::SLOTS;
@@ -51,6 +52,14 @@ impl Filter {
             keys: 0,
             is_complete,
         }
+    }
+
+    /// The same keys in the smaller part of the budget that so many slots have. A word gets the bits of all that it replaces.
+    pub fn folded(&self, slots: usize) -> Self {
+        let (old, new) = (self.words.len(), self.word_count * slots / self.slots.max(1));
+        let replaced = |at: usize| &self.words[at * old / new..((at + 1) * old).div_ceil(new)];
+        let word = |at| replaced(at).iter().fold(0, |bits, word| bits | word);
+        Self { words: (0..new.min(old)).map(word).collect(), word_count: new, slots, ..*self }
     }
 
     /// Adds a key.
@@ -98,11 +107,14 @@ impl Core {
     }
 
     fn is_worth_learning(&self) -> bool {
-        self.rocks.figure(|it| it.live_bytes(Column::Meta) <= READ_BYTES_MAX).unwrap_or(false)
+        let is_small = self.rocks.figure(|it| it.live_bytes(Column::Meta) <= READ_BYTES_MAX);
+        // Or each child of a split would read all that its parent had.
+        is_small.unwrap_or(false) && !self.has_foreign_rows()
     }
 
     /// Goes on learning keys for a while, unless it `must_stop`. `next` is the first row that is not learnt yet.
     pub fn learn_keys(&self, next: &mut Vec<u8>, must_stop: impl Fn() -> bool) -> Result<()> {
+        self.fold_filter();
         if self.needs_new_filter() {
             next.clear();
             self.forget_keys();
@@ -118,12 +130,18 @@ impl Core {
     }
 
     fn needs_new_filter(&self) -> bool {
-        let slots = self.only_slots.lock().len();
-        let published = self.read();
-        let (is_worn, has_split) =
-            (published.filter.is_worn(published.root.keys()), slots < published.filter.slots);
-        drop(published);
-        is_worn || (has_split && self.is_worth_learning())
+        let is_worn = |it: &Published| it.filter.is_worn(it.root.keys());
+        is_worn(&self.read()) && self.is_worth_learning()
+    }
+
+    /// Gives up the part of the budget that a child has taken with its slots.
+    fn fold_filter(&self) {
+        let has_split = |it: &Published| it.root.slots().len() < it.filter.slots;
+        if has_split(&self.read()) {
+            let _no_transaction = self.writer.lock();
+            let mut published = self.published.write();
+            published.filter = published.filter.folded(published.root.slots().len());
+        }
     }
 
     fn forget_keys(&self) {
@@ -138,7 +156,9 @@ impl Core {
         let mut rows = rocks.rows_in(&snapshot, Column::Meta, next, None);
         let root = self.read().root.clone();
         let (mut hashes, mut passed) = (Vec::with_capacity(KEYS_AT_ONCE), 0);
-        while let Some(key) = rows.key().filter(|_| passed < KEYS_AT_ONCE) {
+        let mut polite = Polite::begin(Work::Scan, &self.pace);
+        while let Some((key, value)) = rows.item().filter(|_| passed < KEYS_AT_ONCE) {
+            polite.pass(value);
             // A space that is dead never comes back.
             if !root.is_dead(space_in(key)) {
                 hashes.push(hash(key));
@@ -177,6 +197,19 @@ mod tests {
     }
 
     #[test]
+    fn no_key_is_lost_in_folding() {
+        let mut filter = Filter::new(80_000, &Root::default(), true);
+        let hashes = |keys: std::ops::Range<u32>| keys.map(|number| hash(&key(number)));
+        hashes(0..2000).for_each(|hash| filter.add(hash));
+        for slots in [SLOTS.into(), 16383, 9000, 4500] {
+            filter = filter.folded(slots);
+            assert!(hashes(0..2000).all(|hash| !filter.lacks(hash)));
+        }
+        assert!(hashes(2000..4000).filter(|hash| filter.lacks(*hash)).count() > 1600);
+        assert!(!filter.folded(1).lacks(hash(&key(0))), "without a word it knows nothing");
+    }
+
+    #[test]
     fn it_shrinks_with_the_slots() {
         let dir = tempfile::tempdir().expect("creates");
         let options = Options { background: false, ..Options::default() };
@@ -185,9 +218,7 @@ mod tests {
         let mut txn = store.begin();
         txn.set_string(&key(0), b"value", None).expect("sets");
         txn.narrow(if slot < SLOTS / 2 { 0..SLOTS / 2 } else { SLOTS / 2..SLOTS });
-        txn.settle(&[]).expect("settles");
         store.commit(txn, Bytes::from_static(b"1")).expect("commits");
-        store.core.collect_foreign(|| false).expect("deletes");
         store.core.learn_keys(&mut Vec::new(), || false).expect("learns");
         assert_eq!(store.core.read().filter.word_count, before / 2);
         assert!(!lacks(&store, 0) && lacks(&store, 1));

@@ -1,4 +1,4 @@
-//! The child of a [split](crate::share) goes on with the cached keys of its parent.
+//! The child of a [split](crate::share) goes on with the cached keys of its parent, and with its [filter](crate::filter).
 //!
 //! To copy them would hold the split up, and to read them anew slows the child down until it has. So the stores that descend from
 //! one, since it was opened, are a *lineage*, and cache the rows of their keys under one name. No slot belongs to two of them.
@@ -21,6 +21,7 @@ use parking_lot::Mutex;
 
 use crate::cache::Owner;
 use crate::core::{Core, Published};
+use crate::filter::Filter;
 use crate::layout::slot_in;
 use crate::options::Shared;
 use crate::row::Column;
@@ -36,6 +37,7 @@ pub(crate) struct Heir {
     applied: Bytes,
     /// [`Lineage::slots`] of its parent.
     parents_slots: Arc<AtomicU32>,
+    filter: Filter,
 }
 
 impl Heir {
@@ -54,10 +56,13 @@ pub(crate) struct Lineage {
 }
 
 impl Lineage {
-    /// That of a store which was just opened, and found in this state.
-    pub fn of(dir: &Path, state: &Published, shared: &Shared) -> Self {
+    /// That of a store which was just opened, and found in this state. That gets the filter of its parent, if it inherits.
+    pub fn of(dir: &Path, state: &mut Published, shared: &Shared) -> Self {
         let heir = shared.heirs.lock().remove(dir).filter(|heir| heir.is_entitled(state));
-        let name = heir.map_or_else(|| shared.next_store(), |heir| heir.name);
+        let name = heir.as_ref().map_or_else(|| shared.next_store(), |heir| heir.name);
+        if let Some(heir) = heir {
+            state.filter = heir.filter;
+        }
         let lineage = Self { name, slots: Arc::default(), heirs: Arc::clone(&shared.heirs) };
         lineage.serve(state.root.slots());
         lineage
@@ -95,11 +100,12 @@ impl Core {
 
 impl Store {
     /// Leaves its cached keys to the store in `dir`: a closed checkpoint of its last state, which has since been
-    /// [narrowed](crate::Txn::narrow) with the record `applied`. That gets them if this one's next commit gives those slots up
-    /// before it is opened.
-    pub fn leave_cache_to(&self, dir: &Path, applied: Bytes) {
-        let Lineage { name, slots, heirs } = &self.core.lineage;
-        let heir = Heir { name: *name, applied, parents_slots: Arc::clone(slots) };
+    /// [narrowed](crate::Txn::narrow) to `slots` with the record `applied`. That gets them if this one's next commit gives those
+    /// slots up before it is opened.
+    pub fn leave_cache_to(&self, dir: &Path, slots: Range<u16>, applied: Bytes) {
+        let filter = self.core.read().filter.folded(slots.len());
+        let Lineage { name, slots: own, heirs } = &self.core.lineage;
+        let heir = Heir { name: *name, applied, parents_slots: Arc::clone(own), filter };
         heirs.lock().insert(dir.to_owned(), heir);
     }
 }
@@ -111,6 +117,7 @@ mod tests {
     use crate::{Options, RowInFile, SLOTS};
 
     const SPLIT: Bytes = Bytes::from_static(b"split");
+    const UPPER: Range<u16> = SLOTS / 2..SLOTS;
 
     struct Node(tempfile::TempDir, Shared);
 
@@ -131,8 +138,8 @@ mod tests {
                 txn.narrow(slots);
                 store.commit(txn, SPLIT).and_then(|_| store.flush()).expect("commits");
             };
-            narrow(&node.open("child"), SLOTS / 2..SLOTS);
-            parent.leave_cache_to(&dir, SPLIT);
+            narrow(&node.open("child"), UPPER);
+            parent.leave_cache_to(&dir, UPPER, SPLIT);
             narrow(&parent, 0..SLOTS / 2);
             (node, parent)
         }
@@ -165,6 +172,16 @@ mod tests {
     }
 
     #[test]
+    fn a_child_asks_its_files_only_for_keys_that_its_parent_had() {
+        let (node, _parent) = Node::after_a_split();
+        let child = node.open("child");
+        child.clear_cache();
+        assert_eq!(child.view(0, 0).string(b"{a}new"), Ok(None));
+        assert_eq!(child.core.counters.rocks_reads.load(Relaxed), 0);
+        assert_eq!(get(&child, b"a"), ("old".into(), false));
+    }
+
+    #[test]
     fn a_parent_that_fetches_a_foreign_key_does_not_set_its_child_back() {
         let (node, parent) = Node::after_a_split();
         let child = node.open("child");
@@ -179,7 +196,7 @@ mod tests {
     #[test]
     fn a_store_in_another_state_inherits_nothing() {
         let (node, parent) = Node::after_a_split();
-        parent.leave_cache_to(&node.0.path().join("child"), "another".into());
+        parent.leave_cache_to(&node.0.path().join("child"), UPPER, "another".into());
         assert_eq!(get(&node.open("child"), b"a"), ("old".into(), false));
     }
 
@@ -188,7 +205,7 @@ mod tests {
         let (node, _parent) = Node::after_a_split();
         let whole = node.open("whole");
         set(&whole, b"a", b"other");
-        whole.leave_cache_to(&node.0.path().join("child"), SPLIT);
+        whole.leave_cache_to(&node.0.path().join("child"), UPPER, SPLIT);
         assert_eq!(get(&node.open("child"), b"a"), ("old".into(), false));
     }
 }
