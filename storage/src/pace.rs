@@ -153,10 +153,11 @@ mod tests {
     fn written(times: usize, bytes: usize) -> (tempfile::TempDir, Arc<Store>) {
         let dir = tempfile::tempdir().expect("creates");
         let options = Options { background: false, ..Options::default() };
-        let store = Store::open(dir.path(), &options, &Shared::new(8 << 20)).expect("opens");
+        let store = Store::open(dir.path(), &options, &Shared::new(64 << 20)).expect("opens");
+        let value = Vec::from_iter(rand::random_iter::<u8>().take(bytes));
         for _ in 0..times {
             let mut txn = store.begin();
-            txn.set_string(b"key", &vec![1; bytes], None).expect("sets");
+            txn.set_string(b"key", &value, None).expect("sets");
             store.commit(txn, Bytes::new()).and_then(|_| store.flush()).expect("flushes");
         }
         (dir, store)
@@ -187,10 +188,12 @@ mod tests {
 
     #[test]
     fn much_writing_a_pile_of_files_and_a_collection_are_reasons() {
-        let stores =
-            [(5, 1), (1, 1 << 20), (15, 1), (1, 1)].map(|(times, bytes)| written(times, bytes));
-        stores[3].1.compact().expect("compacts");
-        let hurry = stores.map(|(_dir, store)| store.core.pace.hurries_at(Instant::now()));
-        assert_eq!(hurry, [false, true, true, true]);
+        let hurries = |store: &Store| store.core.pace.hurries_at(Instant::now());
+        let after = |(times, bytes)| hurries(&written(times, bytes).1);
+        assert_eq!([(25, 1), (5, 1 << 20)].map(after), [false; 2]);
+        assert_eq!([(1, 4 << 20), (35, 1), (15, 1 << 20)].map(after), [true; 3]);
+        let (_dir, store) = written(1, 1);
+        store.compact().expect("compacts");
+        assert!(hurries(&store));
     }
 }

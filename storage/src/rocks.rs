@@ -27,7 +27,7 @@ use crate::collections;
 use crate::error::{Error, Result, damaged};
 use crate::garbage::{DeadSpaces, DropDeadSpaces};
 use crate::layout::{FORMAT, FORMAT_KEY, ROOT_KEY};
-use crate::options::{OPEN_FILES_MAX, Options, Shared};
+use crate::options::{MIB, OPEN_FILES_MAX, Options, Shared};
 use crate::pace::{Hurry, Pace};
 use crate::row::Column;
 
@@ -37,6 +37,9 @@ const DEFAULT: &str = "default";
 /// When any snapshot ends, RocksDB writes anew the lowest files that no compaction has written, for the sake of deletions
 /// that it may drop then. Backups would store them twice, so they are left alone for a day.
 const LOWEST_FILES_REST_S: u32 = 24 * 60 * 60;
+
+/// With so many files in the top level of a column RocksDB slows writes down.
+const TOP_FILES_MAX: u64 = 40;
 
 /// What the rows of users begin with: the upper byte of a slot.
 pub(crate) const FIRST_BYTES: Range<u8> = 0..64;
@@ -262,11 +265,18 @@ impl Rocks {
         self.access > Access::Read && signs.iter().any(|name| self.property(name) > 0)
     }
 
-    /// For what may have to wait for compactions: RocksDB has it do so at 20 files in the top level, or with 64 GiB to compact.
+    /// For what may have to wait for compactions: RocksDB has it do so at [`TOP_FILES_MAX`], or with 64 GiB to compact.
     fn hurry_if_behind(&self) -> Option<Hurry<'_>> {
-        let piles_up = |column| self.estimate(column, "rocksdb.num-files-at-level0") >= 12;
         let pending = self.property("rocksdb.estimate-pending-compaction-bytes");
-        (pending > 8 << 30 || Column::ALL.into_iter().any(piles_up)).then(|| self.pace.hurry())
+        (pending > 8 << 30 || self.do_files_pile_up()).then(|| self.pace.hurry())
+    }
+
+    /// Small files count for less: each split leaves a handful, whatever is written.
+    fn do_files_pile_up(&self) -> bool {
+        let count = |column| self.estimate(column, "rocksdb.num-files-at-level0");
+        let most = Column::ALL.into_iter().map(count).max().unwrap_or(0);
+        let large = || self.files().filter(|(level, bytes)| *level == 0 && *bytes >= MIB as u64);
+        most >= TOP_FILES_MAX - 8 || (most >= 12 && large().count() >= 12)
     }
 
     /// Cuts rows of users, by their first byte, into parts of about so many bytes. Those should be several files: a file is
@@ -514,6 +524,8 @@ fn family(
     let upper = if has_pages { DBCompressionType::None } else { DBCompressionType::Lz4 };
     family.set_compression_type(upper);
     family.set_level_compaction_dynamic_level_bytes(true);
+    family.set_level_zero_slowdown_writes_trigger(TOP_FILES_MAX as i32);
+    family.set_level_zero_stop_writes_trigger(TOP_FILES_MAX as i32 + 16);
     family.set_target_file_size_base(32 << 20);
     // Every few flushes rewrite the first level, so it is small where they are. But not by the number of stores:
     // a child would begin by pushing its parent's rows down.
