@@ -149,7 +149,7 @@ fn run(core: &Arc<Core>) {
             return core.fail(&error);
         }
         collector.collect_if_due();
-        let has_work_ahead = || core.learns_keys() || collector.has_work_ahead();
+        let has_work_ahead = || collector.has_work_ahead() || core.learns_keys();
         if !was_dirty && !has_work_ahead() {
             core.free_tables();
             if core.signal.leave() {
@@ -165,11 +165,6 @@ impl Core {
         let mut options = self.options.clone();
         if self.learns_keys() {
             options.look_after = LEARN_AFTER;
-        }
-        // A split or a move is not over until it is known that none are left.
-        if self.has_foreign_rows() {
-            options.drain_after = options.idle_after;
-            options.look_after = options.look_after.min(options.idle_after);
         }
         options
     }
@@ -405,6 +400,20 @@ mod tests {
             assert!(begun.elapsed() < Duration::from_secs(30), "{what}");
             std::thread::sleep(Duration::from_micros(100));
         }
+    }
+
+    #[test]
+    fn foreign_rows_go_as_soon_as_a_store_is_settled() {
+        let (dir, never) = (tempfile::tempdir().expect("creates"), Duration::from_secs(3600));
+        let options = Options { idle_after: never, look_after: never, ..Options::default() };
+        let store = Store::open(dir.path(), &options, &Shared::new(1 << 20)).expect("opens");
+        let mut txn = store.begin();
+        txn.narrow(0..1);
+        store.commit(txn, Bytes::new()).expect("commits");
+        let mut txn = store.begin();
+        txn.settle(&[]).expect("settles");
+        store.commit(txn, Bytes::new()).expect("commits");
+        await_that("they are gone", || !store.has_foreign_rows());
     }
 
     #[test]

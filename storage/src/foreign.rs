@@ -3,7 +3,7 @@
 //! 1. The large values of foreign keys are [buried](crate::dead): their rows may lie under any slot.
 //! 2. A row notes for which slots that is done, and is flushed.
 //! 3. When older readers have ended, the files that have only foreign keys are dropped. One deletion covers the rest.
-//! 4. Where much of them is left in files, those are compacted. Another row notes the end: without it a restart begins again.
+//! 4. Where much of them is left in files, those are compacted, unless the store splits again. Another row notes the end: without it a restart begins again.
 //!
 //! Invariants
 //! * Nothing goes before the root row that gives it up is written, and no file before that is on disk.
@@ -13,7 +13,7 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use crate::collect::{COLUMNS, compact, expose_garbage};
+use crate::collect::{COLUMNS, PAUSE, compact, expose_garbage};
 use crate::core::Core;
 use crate::error::{Result, damaged};
 use crate::header::Entry;
@@ -30,6 +30,10 @@ const TURN: Duration = Duration::from_millis(200);
 const PART_BYTES: u64 = 1 << 30;
 /// Foreign rows are left to ordinary compactions if a column has so many times as much of its own, with which they share files.
 const OWN_PER_FOREIGN: u64 = 8;
+/// On the way to many shards a store splits again so soon after it is settled.
+const NEXT_SPLIT_WITHIN: Duration = Duration::from_secs(2);
+/// A smaller store is compacted sooner than that.
+const WAITING_BYTES_MIN: u64 = 16 << 20;
 
 /// The slots before and after these.
 fn beside(own: &Range<u16>) -> [Range<u16>; 2] {
@@ -39,14 +43,21 @@ fn beside(own: &Range<u16>) -> [Range<u16>; 2] {
 impl Core {
     /// Gets rid of the foreign rows if the store is settled, unless it `is_stopping`, which then stays so.
     pub fn collect_foreign(&self, is_stopping: impl Fn() -> bool) -> Result<()> {
-        let Some(own) = self.settled_slots() else { return Ok(()) };
+        // It may split and be settled again meanwhile.
+        while let Some(own) = self.slots_to_collect_beside().filter(|_| !is_stopping()) {
+            self.collect_beside(own, &is_stopping)?;
+        }
+        Ok(())
+    }
+
+    fn collect_beside(&self, own: Range<u16>, is_stopping: impl Fn() -> bool) -> Result<()> {
         self.drain()?;
         let steps = [Self::bury_beside, Self::delete_beside, Self::compact_beside];
         let has_data = self.has_rows(Column::Meta)? || self.rocks.user_file_bytes() > 0;
         for step in steps.iter().take_while(|_| has_data && !is_stopping()) {
             step(self, &own, &is_stopping)?;
         }
-        if !is_stopping() {
+        if !is_stopping() && !self.has_split_since(&own) {
             self.note_slots(UNCOLLECTED_KEY, &own)?;
             *self.only_slots.lock() = own;
         }
@@ -108,11 +119,20 @@ impl Core {
         Ok(())
     }
 
-    /// Step 4.
+    fn has_split_since(&self, own: &Range<u16>) -> bool {
+        self.read().root.slots() != *own
+    }
+
+    /// Step 4. It is left to the next split, if one follows soon.
     fn compact_beside(&self, own: &Range<u16>, is_stopping: impl Fn() -> bool) -> Result<()> {
-        expose_garbage(self, &is_stopping)?;
+        let is_stopping = || is_stopping() || self.has_split_since(own);
+        self.await_next_split(is_stopping);
+        if is_stopping() {
+            return Ok(());
+        }
+        expose_garbage(self, is_stopping)?;
         // A compaction would write again all that they see, and no other would follow.
-        self.await_readers(&is_stopping);
+        self.await_readers(is_stopping);
         let rocks = self.rocks.readable()?;
         let columns =
             Vec::from_iter(COLUMNS.into_iter().filter(|it| has_much_beside(&rocks, *it, own)));
@@ -123,6 +143,13 @@ impl Core {
         let sides = [0..own.start.div_ceil(256) as u8, (own.end / 256) as u8..FIRST_BYTES.end];
         let parts = sides.into_iter().flat_map(|side| rocks.parts(side, PART_BYTES));
         compact(self, &columns, parts, is_stopping)
+    }
+
+    fn await_next_split(&self, is_stopping: impl Fn() -> bool) {
+        let (begun, is_large) = (Instant::now(), self.rocks.user_file_bytes() >= WAITING_BYTES_MIN);
+        while is_large && begun.elapsed() < NEXT_SPLIT_WITHIN && !is_stopping() {
+            std::thread::sleep(PAUSE);
+        }
     }
 
     fn has_rows(&self, column: Column) -> Result<bool> {
@@ -256,6 +283,27 @@ mod tests {
         store.core.collect_foreign(|| false).expect("collects");
         assert_eq!(store.core.rocks.user_file_bytes(), 0);
         assert!(!restart(store).has_foreign_rows());
+    }
+
+    #[test]
+    fn a_store_that_splits_again_is_compacted_only_after_that() {
+        let dir = tempfile::tempdir().expect("creates");
+        let store = open(dir.path());
+        write(&store, |txn| txn.set_string(b"a", &LARGE, None));
+        keep(&store, OWN);
+        let split_midway = || {
+            if store.is_settled() && store.core.has_rows(Column::Chunks) == Ok(false) {
+                let mut txn = store.begin();
+                txn.narrow(0..1);
+                store.commit(txn, Bytes::new()).expect("commits");
+            }
+            false
+        };
+        store.core.collect_foreign(split_midway).expect("gives up");
+        assert!(store.core.rocks.user_file_bytes() > 0);
+        write(&store, |txn| txn.settle(&[]));
+        store.core.collect_foreign(|| false).expect("collects");
+        assert_eq!(store.core.rocks.user_file_bytes(), 0);
     }
 
     #[test]

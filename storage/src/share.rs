@@ -42,7 +42,8 @@ impl Root {
         self.share.map_or(0..SLOTS, |share| share.own[0]..share.own[1])
     }
 
-    fn is_settled(&self) -> bool {
+    /// See [`Store::is_settled`].
+    pub fn is_settled(&self) -> bool {
         self.share.is_none_or(|share| share.own == share.counted)
     }
 }
@@ -184,14 +185,15 @@ impl Txn<'_> {
 }
 
 impl Core {
-    /// Its slots, if it is settled.
-    pub fn settled_slots(&self) -> Option<Range<u16>> {
-        Some(&self.read().root).filter(|root| root.is_settled()).map(Root::slots)
+    /// Its slots, if there are foreign rows that may go now.
+    pub fn slots_to_collect_beside(&self) -> Option<Range<u16>> {
+        let own = Some(&self.read().root).filter(|root| root.is_settled()).map(Root::slots);
+        own.filter(|own| *self.only_slots.lock() != *own)
     }
 
-    /// Whether there are foreign rows that may go now.
+    /// Whether there are such.
     pub fn are_foreign_rows_due(&self) -> bool {
-        self.has_foreign_rows() && self.settled_slots().is_some()
+        self.slots_to_collect_beside().is_some()
     }
 
     /// Whether there are any to collect, now or later, with or without the room.

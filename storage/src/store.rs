@@ -90,6 +90,7 @@ impl Store {
         // So that slow reads are forgotten where nothing is read any more.
         self.core.read_time.note(Duration::ZERO);
         let Txn { mut overlay, state, published, .. } = txn;
+        let settles = state.root.is_settled() && !published.root.is_settled();
         drop(published);
         Counters::add(&self.core.counters.expired, state.touched.expired().count() as u64);
         Counters::add(&self.core.dead_values.pending, state.touched.buried);
@@ -108,6 +109,10 @@ impl Store {
         MutexGuard::unlock_fair(overlay);
         raise_floor(&self.core, state.swept_to);
         Counters::add(&self.core.dead_keys, state.dead_keys);
+        if settles {
+            // A split or a move is not over until the foreign rows are gone.
+            self.core.notify(true);
+        }
         self.core.after_commit(dirty_bytes)?;
         Ok(state.touched)
     }
