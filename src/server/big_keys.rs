@@ -1,7 +1,7 @@
 //! Keeps the list of big keys true: measures again those that it has, and walks all keys for those that it lacks.
 //!
 //! Invariants
-//! * A walk takes a two-hundredth of one thread's time, but for its first second in a small store. It pushes nothing out of the caches.
+//! * A walk takes a two-hundredth of one thread's time, but for its first second at a node with little data. It pushes nothing out of the caches.
 //! * It writes nothing, and nobody waits for it.
 
 use std::collections::BTreeMap;
@@ -22,9 +22,9 @@ const PERIOD: Duration = Duration::from_secs(1);
 const REST: Duration = Duration::from_secs(600);
 /// Keys of one step of a walk.
 const STEP_KEYS: usize = 2000;
-/// A small store is walked at once.
+/// The stores of a node with little data are walked at once.
 const UNPAUSED: Duration = Duration::from_secs(1);
-/// One with more bytes of files is not small.
+/// More bytes of files, of all its stores, are not little.
 const SMALL_BYTES_MAX: u64 = 256 << 20;
 /// Otherwise, after a step the walk pauses for so many times as long.
 const PAUSES: u32 = 200;
@@ -76,7 +76,7 @@ async fn walk_regularly(server: &Arc<Server>) {
 
 /// Ends early when the store is gone.
 async fn walk(server: &Arc<Server>, store: &Weak<Store>) -> storage::Result<()> {
-    let is_small = store.upgrade().is_some_and(|it| it.file_bytes() <= SMALL_BYTES_MAX);
+    let is_small = server.shards.load().stats().file_bytes <= SMALL_BYTES_MAX;
     let unpaused_until = if is_small { now() + UNPAUSED } else { now() };
     let commits = |store: &Store| store.stats().commits;
     let suspended_at = store.upgrade().filter(|it| it.is_suspended()).map(|it| commits(&it));
