@@ -23,6 +23,8 @@ pub struct Job {
     pub shards: u32,
     /// Seconds under load.
     pub seconds: u64,
+    /// So many times as long are those, and each fault.
+    pub stretch: u32,
     /// Whether a majority stays whole, so that service must go on.
     pub live: bool,
     /// Whether nodes speak TLS with each other.
@@ -35,7 +37,7 @@ pub(super) const fn job(
     nodes: u32,
     seconds: u64,
 ) -> Job {
-    Job { workload, nemeses, nodes, shards: 1, seconds, live: false, tls: None }
+    Job { workload, nemeses, nodes, shards: 1, seconds, stretch: 1, live: false, tls: None }
 }
 
 impl Job {
@@ -192,7 +194,8 @@ pub const SHARDS: &[Job] = &[
     job("append", &[], 5, 20).sharded(),
     job("append", &["split", "shard-move", "partition", "kill"], 5, 90).sharded(),
     job("append", &["balance", "handover", "pause"], 5, 60).sharded(),
-    job("append", &["member", "split", "kill"], 5, 60).sharded(),
+    // A node leaves only when its replicas have.
+    Job { stretch: 3, ..job("append", &["member", "split", "kill"], 5, 60).sharded() },
     job("append-lua", &["split", "failover"], 5, 45).sharded(),
     job("single", &["shard-move", "snapshot"], 5, 60).sharded(),
     job("register", &["split", "shard-move", "partition", "pause"], 5, 90).sharded(),
@@ -360,12 +363,14 @@ fn first_line(text: &str) -> String {
 pub fn configure(base: &Config, job: &Job, number: usize) -> Config {
     let nemeses: Vec<String> = job.nemeses.iter().map(|name| (*name).to_owned()).collect();
     let name = [&[job.workload.to_owned()], nemeses.as_slice()].concat().join("-");
+    let stretch = job.stretch.max(base.stretch);
     Config {
         workload: Row::named(job.workload).expect("suites name workloads that exist"),
         nemeses,
         nodes: job.nodes,
         shards: job.shards.max(base.shards),
-        seconds: job.seconds * u64::from(base.stretch),
+        seconds: job.seconds * u64::from(stretch),
+        stretch,
         liveness: base.liveness || job.live,
         tls: job.tls.or(base.tls),
         seed: base.seed.wrapping_add(number as u64),
