@@ -1,7 +1,7 @@
 //! Replies that are longer than anybody should hold, and clients that do not take them.
 
 use std::fs::File;
-use std::io::{Read, Write};
+use std::io::{BufRead, Read, Write};
 use std::net::Shutdown;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -241,17 +241,24 @@ fn the_protocol_may_change_in_a_transaction_that_reads_much() {
     assert!((0..100).any(|_| raw.line() == "%0"), "there is no empty map");
 }
 
+/// However long the read itself takes on a busy machine, the client's pause is no part of that.
 #[test]
 fn nothing_is_slow_because_a_client_reads_slowly() {
+    const PAUSE: Duration = Duration::from_secs(2);
     let (_dir, node) = node(&[]);
     node.ask(&["SETRANGE", "k", "99999999", "x"]);
-    node.ask(&["CONFIG", "SET", "slowlog-log-slower-than", "1000000"]);
-    let mut raw = Raw::open(&node);
-    raw.send(b"MULTI\r\nGET k\r\nEXEC\r\nSLOWLOG LEN\r\n");
+    node.ask(&["CONFIG", "SET", "slowlog-log-slower-than", "0"]);
+    let (mut raw, begun) = (Raw::open(&node), Instant::now());
+    raw.send(b"MULTI\r\nGET k\r\nEXEC\r\nPING\r\n");
     assert!((0..2).all(|_| raw.line().starts_with('+')));
     assert_eq!(raw.line(), "*1");
-    std::thread::sleep(Duration::from_millis(1500));
-    assert_eq!((raw.bulk(), raw.line().as_str()), (100_000_000, ":0"));
+    raw.stream.fill_buf().expect("the value begins");
+    std::thread::sleep(PAUSE);
+    assert_eq!((raw.bulk(), raw.line().as_str()), (100_000_000, "+PONG"));
+    let (took, log) = (begun.elapsed(), node.say("SLOWLOG GET"));
+    let micros = log.split_once(" GET k").and_then(|(before, _)| before.rsplit(' ').next());
+    let logged = Duration::from_micros(micros.expect(&log).parse().expect(&log));
+    assert!(logged + PAUSE / 2 < took, "{logged:?} of {took:?} are logged");
 }
 
 /// A node that cannot trust its disk does not go on, however much of a reply has been sent by then.
