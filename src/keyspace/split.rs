@@ -117,7 +117,7 @@ fn fill(parent: &Store, home: &Home, slots: Range<u16>, record: &Bytes) -> io::R
     child.commit(txn, record.clone()).map_err(fault)?;
     child.close().map_err(unless_full)?;
     if !Mutant::ChildOfOlderState.is_on() {
-        parent.leave_cache_to(&dir, slots, record.clone());
+        parent.leave_caches_to(&dir, slots, record.clone());
     }
     dir.parent().map_or(Ok(()), sync_dir)
 }

@@ -21,7 +21,7 @@ const PERIOD: Duration = Duration::from_secs(120);
 /// After a compaction has failed. RocksDB takes as long to notice that there is room again.
 const RETRY: Duration = Duration::from_secs(5);
 /// Between two looks at what is waited for.
-pub(crate) const PAUSE: Duration = Duration::from_millis(50);
+const PAUSE: Duration = Duration::from_millis(50);
 /// About so much is compacted at once.
 const PART_BYTES: u64 = 128 << 20;
 
@@ -121,10 +121,15 @@ fn wait_for_room(core: &Core, at_least: Duration, is_stopping: impl Fn() -> bool
     if !must_wait() {
         return Ok(());
     }
+    wait_while(must_wait);
+    expose_garbage(core, is_stopping)
+}
+
+/// Sleeps as long as it `must_wait`, which is asked every [`PAUSE`].
+pub(crate) fn wait_while(must_wait: impl Fn() -> bool) {
     while must_wait() {
         std::thread::sleep(PAUSE);
     }
-    expose_garbage(core, is_stopping)
 }
 
 /// Lets compactions know of all that was deleted so far.

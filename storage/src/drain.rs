@@ -48,7 +48,7 @@ struct State {
     is_dirty: bool,
     /// Something was committed since the drain thread last looked.
     is_busy: bool,
-    is_full: bool,
+    is_urgent: bool,
     is_stopping: bool,
     has_failed: bool,
     is_running: bool,
@@ -90,13 +90,13 @@ impl Signal {
     /// Whether a drain must not wait.
     fn is_urgent(&self) -> bool {
         let state = self.state.lock();
-        state.is_full || state.is_stopping
+        state.is_urgent || state.is_stopping
     }
 
     /// Waits until then, or until a drain must not wait. False if the thread is to end.
     fn wait_until(&self, time: Instant) -> bool {
         let mut state = self.state.lock();
-        self.wake.wait_while_until(&mut state, |it| !it.is_full && !it.is_stopping, time);
+        self.wake.wait_while_until(&mut state, |it| !it.is_urgent && !it.is_stopping, time);
         !state.is_stopping
     }
 
@@ -118,12 +118,12 @@ impl Signal {
             self.wake.wait_for(&mut state, look_after);
         }
         let mut waited = Duration::ZERO;
-        while state.is_busy && waited < drain_after && !state.is_full && !state.is_stopping {
+        while state.is_busy && waited < drain_after && !state.is_urgent && !state.is_stopping {
             state.is_busy = false;
             self.wake.wait_for(&mut state, idle_after);
             waited += idle_after;
         }
-        state.is_full = false;
+        state.is_urgent = false;
         let is_dirty = std::mem::take(&mut state.is_dirty);
         (!state.is_stopping).then_some(is_dirty)
     }
@@ -177,12 +177,12 @@ impl Core {
         turn.is_none_or(|turn| self.signal.wait_until(turn))
     }
 
-    /// There is something for the thread to do; at once, if the tables are full.
-    pub fn notify(self: &Arc<Self>, is_full: bool) {
+    /// There is something for the thread to do; at once if it `is_urgent`, as when the tables are full.
+    pub fn notify(self: &Arc<Self>, is_urgent: bool) {
         let mut state = self.signal.state.lock();
-        let is_news = !state.is_dirty || (is_full && !state.is_full);
+        let is_news = !state.is_dirty || (is_urgent && !state.is_urgent);
         (state.is_dirty, state.is_busy) = (true, true);
-        state.is_full |= is_full;
+        state.is_urgent |= is_urgent;
         if state.is_running && is_news {
             self.signal.wake.notify_one();
         } else if !state.is_running && !state.is_stopping && self.options.background {

@@ -13,7 +13,7 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use crate::collect::{COLUMNS, PAUSE, compact, expose_garbage};
+use crate::collect::{COLUMNS, compact, expose_garbage, wait_while};
 use crate::core::Core;
 use crate::error::{Result, damaged};
 use crate::header::Entry;
@@ -126,7 +126,8 @@ impl Core {
     /// Step 4. It is left to the next split, if one follows soon.
     fn compact_beside(&self, own: &Range<u16>, is_stopping: impl Fn() -> bool) -> Result<()> {
         let is_stopping = || is_stopping() || self.has_split_since(own);
-        self.await_next_split(is_stopping);
+        let (begun, is_large) = (Instant::now(), self.rocks.user_file_bytes() >= WAITING_BYTES_MIN);
+        wait_while(|| is_large && begun.elapsed() < NEXT_SPLIT_WITHIN && !is_stopping());
         if is_stopping() {
             return Ok(());
         }
@@ -143,13 +144,6 @@ impl Core {
         let sides = [0..own.start.div_ceil(256) as u8, (own.end / 256) as u8..FIRST_BYTES.end];
         let parts = sides.into_iter().flat_map(|side| rocks.parts(side, PART_BYTES));
         compact(self, &columns, parts, is_stopping)
-    }
-
-    fn await_next_split(&self, is_stopping: impl Fn() -> bool) {
-        let (begun, is_large) = (Instant::now(), self.rocks.user_file_bytes() >= WAITING_BYTES_MIN);
-        while is_large && begun.elapsed() < NEXT_SPLIT_WITHIN && !is_stopping() {
-            std::thread::sleep(PAUSE);
-        }
     }
 
     fn has_rows(&self, column: Column) -> Result<bool> {

@@ -99,10 +99,10 @@ impl Core {
 }
 
 impl Store {
-    /// Leaves its cached keys to the store in `dir`: a closed checkpoint of its last state, which has since been
+    /// Leaves its cached keys and its filter to the store in `dir`: a closed checkpoint of its last state, which has since been
     /// [narrowed](crate::Txn::narrow) to `slots` with the record `applied`. That gets them if this one's next commit gives those
     /// slots up before it is opened.
-    pub fn leave_cache_to(&self, dir: &Path, slots: Range<u16>, applied: Bytes) {
+    pub fn leave_caches_to(&self, dir: &Path, slots: Range<u16>, applied: Bytes) {
         let filter = self.core.read().filter.folded(slots.len());
         let Lineage { name, slots: own, heirs } = &self.core.lineage;
         let heir = Heir { name: *name, applied, parents_slots: Arc::clone(own), filter };
@@ -139,7 +139,7 @@ mod tests {
                 store.commit(txn, SPLIT).and_then(|_| store.flush()).expect("commits");
             };
             narrow(&node.open("child"), UPPER);
-            parent.leave_cache_to(&dir, UPPER, SPLIT);
+            parent.leave_caches_to(&dir, UPPER, SPLIT);
             narrow(&parent, 0..SLOTS / 2);
             (node, parent)
         }
@@ -196,7 +196,7 @@ mod tests {
     #[test]
     fn a_store_in_another_state_inherits_nothing() {
         let (node, parent) = Node::after_a_split();
-        parent.leave_cache_to(&node.0.path().join("child"), UPPER, "another".into());
+        parent.leave_caches_to(&node.0.path().join("child"), UPPER, "another".into());
         assert_eq!(get(&node.open("child"), b"a"), ("old".into(), false));
     }
 
@@ -205,7 +205,7 @@ mod tests {
         let (node, _parent) = Node::after_a_split();
         let whole = node.open("whole");
         set(&whole, b"a", b"other");
-        whole.leave_cache_to(&node.0.path().join("child"), UPPER, SPLIT);
+        whole.leave_caches_to(&node.0.path().join("child"), UPPER, SPLIT);
         assert_eq!(get(&node.open("child"), b"a"), ("old".into(), false));
     }
 }

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use rocksdb::{DBPinnableSlice, DBRawIterator};
 
 use crate::Millis;
+use crate::collect::wait_while;
 use crate::core::{Core, Published};
 use crate::error::Result;
 use crate::layout::ROOT_KEY;
@@ -102,9 +103,7 @@ impl Core {
     /// Waits for the end of the snapshots that there are now, unless it `is_stopping`.
     pub fn await_readers(&self, is_stopping: impl Fn() -> bool) {
         let held = Vec::from_iter(self.held.0.lock().iter().map(Arc::downgrade));
-        while held.iter().any(|spaces| spaces.strong_count() > 0) && !is_stopping() {
-            std::thread::sleep(crate::collect::PAUSE);
-        }
+        wait_while(|| held.iter().any(|spaces| spaces.strong_count() > 0) && !is_stopping());
     }
 
     /// Whether some snapshot sees a space that is dead.
