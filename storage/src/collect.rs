@@ -169,8 +169,9 @@ impl<'c> Collector<'c> {
             || !core.deleted.due(core, keys).is_empty()
     }
 
-    fn is_running(&self) -> bool {
-        self.thread.as_ref().is_some_and(|thread| !thread.is_finished())
+    /// Whether one ran at the last [look](Self::collect_if_due).
+    pub fn is_running(&self) -> bool {
+        self.thread.is_some()
     }
 
     /// Begins a collection if it is worth while, or asked for.
@@ -179,6 +180,7 @@ impl<'c> Collector<'c> {
         let asked = || core.collections_asked.load(Ordering::Relaxed);
         // Whoever has asked also waits for the foreign rows, which come first.
         let _hurry = (asked() > 0).then(|| core.pace.hurry());
+        self.thread.take_if(|thread| thread.is_finished());
         if self.is_running() {
             return;
         }

@@ -133,7 +133,7 @@ impl Signal {
 fn run(core: &Arc<Core>) {
     let mut collector = Collector::new(core);
     let mut next_key = Vec::new();
-    while let Some(was_dirty) = core.signal.wait_for_work(&core.pauses()) {
+    while let Some(was_dirty) = core.signal.wait_for_work(&core.pauses(&collector)) {
         if !core.await_opening() {
             return;
         }
@@ -161,10 +161,13 @@ fn run(core: &Arc<Core>) {
 
 impl Core {
     /// Its options, with shorter pauses while the thread has more to do than drains.
-    fn pauses(&self) -> Options {
+    fn pauses(&self, collector: &Collector<'_>) -> Options {
         let mut options = self.options.clone();
         if self.learns_keys() {
             options.look_after = LEARN_AFTER;
+        } else if collector.is_running() {
+            // Its end wakes nobody, and another may wait for it.
+            options.look_after = options.look_after.min(options.idle_after);
         }
         options
     }
@@ -414,6 +417,24 @@ mod tests {
         txn.settle(&[]).expect("settles");
         store.commit(txn, Bytes::new()).expect("commits");
         await_that("they are gone", || !store.has_foreign_rows());
+    }
+
+    #[test]
+    fn a_collection_follows_the_one_that_it_has_waited_for() {
+        let (dir, never) = (tempfile::tempdir().expect("creates"), Duration::from_secs(3600));
+        let options = Options { look_after: never, ..Options::default() };
+        let store = Store::open(dir.path(), &options, &Shared::new(1 << 20)).expect("opens");
+        let reader = store.snapshot().expect("reads");
+        let mut txn = store.begin();
+        txn.set_string(b"key", b"value", None).expect("sets");
+        txn.narrow(0..1);
+        txn.settle(&[]).expect("settles");
+        store.commit(txn, Bytes::new()).expect("commits");
+        store.compact_soon();
+        await_that("the thread has heard of both", || !store.core.signal.state.lock().is_dirty);
+        std::thread::sleep(options.idle_after);
+        drop(reader);
+        await_that("both are done", || !store.stats().is_compacting);
     }
 
     #[test]
