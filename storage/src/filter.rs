@@ -124,7 +124,7 @@ impl Core {
         let begun = Instant::now();
         let is_over = || !self.learns_keys() || must_stop() || begun.elapsed() >= TURN;
         while let Some(_turn) = self.pace.scans.take(is_over) {
-            self.learn_some_keys(next)?;
+            self.learn_some_keys(next, &must_stop)?;
         }
         Ok(())
     }
@@ -150,7 +150,7 @@ impl Core {
         published.filter = Filter::new(self.filter_budget, &published.root, false);
     }
 
-    fn learn_some_keys(&self, next: &mut Vec<u8>) -> Result<()> {
+    fn learn_some_keys(&self, next: &mut Vec<u8>, must_stop: impl Fn() -> bool) -> Result<()> {
         let rocks = self.rocks.readable()?;
         let snapshot = rocks.snapshot();
         let mut rows = rocks.rows_in(&snapshot, Column::Meta, next, None);
@@ -158,13 +158,16 @@ impl Core {
         let (mut hashes, mut passed) = (Vec::with_capacity(KEYS_AT_ONCE), 0);
         let mut polite = Polite::begin(Work::Scan, &self.pace);
         while let Some((key, value)) = rows.item().filter(|_| passed < KEYS_AT_ONCE) {
-            polite.pass(value);
+            let has_made_way = polite.pass(value);
             // A space that is dead never comes back.
             if !root.is_dead(space_in(key)) {
                 hashes.push(hash(key));
             }
             passed += 1;
             rows.next();
+            if has_made_way && must_stop() {
+                break;
+            }
         }
         rows.status()?;
         let _no_transaction = self.writer.lock();
@@ -222,6 +225,19 @@ mod tests {
         store.core.learn_keys(&mut Vec::new(), || false).expect("learns");
         assert_eq!(store.core.read().filter.word_count, before / 2);
         assert!(!lacks(&store, 0) && lacks(&store, 1));
+    }
+
+    #[test]
+    fn an_urgent_drain_waits_for_one_rest_at_most() {
+        let dir = tempfile::tempdir().expect("creates");
+        let options = Options { background: false, ..Options::default() };
+        let store = Store::open(dir.path(), &options, &Shared::new(64 << 20)).expect("opens");
+        let mut txn = store.begin();
+        (0..500).for_each(|it| txn.set_string(&key(it), &[7; 500], None).expect("sets"));
+        store.commit(txn, Bytes::new()).and_then(|_| store.drain()).expect("commits");
+        store.core.forget_keys();
+        store.core.learn_some_keys(&mut Vec::new(), || true).expect("learns");
+        assert!((1..100).contains(&store.core.read().filter.keys));
     }
 
     #[test]
