@@ -59,7 +59,10 @@ impl Filter {
         let (old, new) = (self.words.len(), self.word_count * slots / self.slots.max(1));
         let replaced = |at: usize| &self.words[at * old / new..((at + 1) * old).div_ceil(new)];
         let word = |at| replaced(at).iter().fold(0, |bits, word| bits | word);
-        Self { words: (0..new.min(old)).map(word).collect(), word_count: new, slots, ..*self }
+        let words = (0..new.min(old)).map(word).collect();
+        // Unless they come out even, a word at an edge goes into two, and its keys count twice.
+        let twice = if old.is_multiple_of(new) { 0 } else { self.keys * new / old };
+        Self { words, word_count: new, slots, keys: self.keys + twice, ..*self }
     }
 
     /// Adds a key.
@@ -210,6 +213,14 @@ mod tests {
         }
         assert!(hashes(2000..4000).filter(|hash| filter.lacks(*hash)).count() > 1600);
         assert!(!filter.folded(1).lacks(hash(&key(0))), "without a word it knows nothing");
+    }
+
+    #[test]
+    fn uneven_folds_wear_it_out() {
+        let mut filter = Filter::new(8192, &Root::default(), true);
+        (0..2000).for_each(|number| filter.add(hash(&key(number))));
+        assert!(!filter.folded(8192).folded(4096).is_worn(2000));
+        assert!(filter.folded(16300).folded(16200).is_worn(2000));
     }
 
     #[test]
