@@ -2,7 +2,7 @@
 #
 # shellcheck shell=bash disable=SC2154,SC2317 # compare.sh has the variables, and calls rows by name
 
-all+=(shards shards-3 shards-idle shards-failover disk-hang split-and-move split-and-move-in-turns growth)
+all+=(shards shards-3 shards-idle shards-failover disk-hang split-and-move split-and-move-in-turns growth growth-in-turns)
 
 # COUNT N
 split_into() { cluster_at "$2" split --shards "$1" >/dev/null 2>&1; }
@@ -237,42 +237,46 @@ row_split-and-move() {
   print_beside_a_writer 'move back, without a limit' cluster_at 0 move 8192 --from "$id" --to 1
 }
 
-# SIGNAL N: to the node of that number, the one that has joined it, and their writer
-signal_side() { kill -s "$1" "${pids[writer$2]}" "${pids[talus$2]}" ${pids[talus$(($2 + 1))]:+"${pids[talus$(($2 + 1))]}"}; }
+# So that a pause is no reason for an election.
+patient=(--set raft.election_timeout_min_ms=4000 --set raft.election_timeout_max_ms=8000)
 
-# WHAT COMMAND...: nodes 0 and 2 have a writer each, and take turns until the command ends. A pause makes one write slow, on either side.
+# SIGNAL N: to the node of that number, those that have joined it, and their writer
+# shellcheck disable=SC2086 # a node that is not there is no word
+signal_side() { kill -s "$1" "${pids[writer$2]}" "${pids[talus$2]}" ${pids[talus$(($2 + 1))]:-} ${pids[talus$(($2 + 2))]:-}; }
+
+# WHAT COMMAND...: nodes 0 and 3 have a writer each, and take turns until the command ends. A pause makes one write slow, on either side.
 print_beside_a_twin() {
   local work n input inputs=() ours theirs
   "${@:2}" >/dev/null &
   work=$!
-  for n in 0 2; do
+  for n in 0 3; do
     exec {input}> >(exec "${writer[@]}" "127.0.0.1:$((port + 10 * n))" >"$dir/writer$n")
     pids[writer$n]=$! inputs+=("$input")
   done
   while kill -0 "$work" 2>/dev/null; do
-    signal_side STOP 2 && signal_side CONT 0 && sleep 0.5
-    signal_side STOP 0 && signal_side CONT 2 && sleep 0.5
+    signal_side STOP 3 && signal_side CONT 0 && sleep 0.5
+    signal_side STOP 0 && signal_side CONT 3 && sleep 0.5
   done
   signal_side CONT 0
   for input in "${inputs[@]}"; do exec {input}>&-; done
-  for n in "$work" "${pids[writer0]}" "${pids[writer2]}"; do wait "$n"; done
-  ours=$(awk -F, 'END { print $7 }' "$dir/writer0") theirs=$(awk -F, 'END { print $7 }' "$dir/writer2")
+  for n in "$work" "${pids[writer0]}" "${pids[writer3]}"; do wait "$n"; done
+  ours=$(awk -F, 'END { print $7 }' "$dir/writer0") theirs=$(awk -F, 'END { print $7 }' "$dir/writer3")
   print_ratio "p99 of one writer $1 and at a twin, µs" "$ours" "$theirs" '<= 2'
 }
 
 # The same against a cluster that does nothing else, so that a host which is slow for a minute is slow for both.
 row_split-and-move-in-turns() {
-  local n options=(--set shards.voters=1 --set raft.election_timeout_min_ms=4000 --set raft.election_timeout_max_ms=8000)
+  local n options=(--set shards.voters=1 "${patient[@]}")
   keys=$(scaled 1250000)
-  for n in 0 2; do start_filled "$n" "${options[@]}"; done
+  for n in 0 3; do start_filled "$n" "${options[@]}"; done
   # Until compactions hurry no more.
   sleep 25
   print_beside_a_twin 'at rest' sleep 30
   print_beside_a_twin "in a split of $keys keys of 4 KB" split_into 2 0
   # Each side runs half of the time.
   print_beside_a_twin 'in the minute after it' sleep 120
-  split_into 2 2
-  for n in 0 2; do
+  split_into 2 3
+  for n in 0 3; do
     talus_node $((n + 1)) --join "127.0.0.1:$((port + 10 * n))" "${options[@]}"
     await "talus$((n + 1))" has_voters 2 "$n"
     await_rest "$n"
@@ -298,4 +302,22 @@ row_growth() {
   print_beside_a_writer 'their spread over six nodes' cluster_at 0 balance --start
   await_rest
   print_ratio 'files of the first node after that and before, MiB' "$(megabytes_at_first)" "$before" –
+}
+
+row_growth-in-turns() {
+  local n joiner
+  keys=$(scaled 250000)
+  for n in 0 3; do
+    start_filled "$n" "${patient[@]}"
+    for joiner in 1 2; do talus_node $((n + joiner)) --join "127.0.0.1:$((port + 10 * n))" "${patient[@]}"; done
+    await "talus$n" has_voters 3 "$n"
+    await_rest "$n"
+  done
+  # Until compactions hurry no more.
+  sleep 25
+  print_beside_a_twin 'at three nodes at rest' sleep 30
+  print_beside_a_twin "while they split $keys keys of 4 KB into 16 shards" split_into 16 0
+  print_beside_a_twin 'in the half minute after it' sleep 60
+  await_rest
+  print_beside_a_twin 'at rest with 16 shards' sleep 30
 }
