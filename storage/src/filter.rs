@@ -14,14 +14,13 @@ use std::time::{Duration, Instant};
 use crate::core::{Core, Published};
 use crate::error::Result;
 use crate::layout::space_in;
-use crate::pace::{Polite, Work};
 use crate::root::Root;
 use crate::row::{Column, hash, prefetch};
 use crate::slot::SLOTS;
 
 /// With so many keys a word, one in 200 that are absent is taken for another.
 const KEYS_A_WORD: usize = 4;
-/// So many are learnt at once, while commits wait.
+/// About so many are learnt at once, while commits wait.
 const KEYS_AT_ONCE: usize = 2000;
 /// Drains wait no longer than this for more to be learnt.
 const TURN: Duration = Duration::from_millis(500);
@@ -156,28 +155,21 @@ impl Core {
     fn learn_some_keys(&self, next: &mut Vec<u8>, must_stop: impl Fn() -> bool) -> Result<()> {
         let rocks = self.rocks.readable()?;
         let snapshot = rocks.snapshot();
-        let mut rows = rocks.rows_in(&snapshot, Column::Meta, next, None);
-        let root = self.read().root.clone();
-        let (mut hashes, mut passed) = (Vec::with_capacity(KEYS_AT_ONCE), 0);
-        let mut polite = Polite::begin(Work::Scan, &self.pace);
-        while let Some((key, value)) = rows.item().filter(|_| passed < KEYS_AT_ONCE) {
-            let has_made_way = polite.pass(value);
+        let rows = rocks.rows_in(&snapshot, Column::Meta, next, None);
+        let (root, mut hashes) = (self.read().root.clone(), Vec::new());
+        let must_stop = |done| done >= KEYS_AT_ONCE || must_stop();
+        let rest = self.pace.scan(rows, must_stop, |key, _| {
             // A space that is dead never comes back.
             if !root.is_dead(space_in(key)) {
                 hashes.push(hash(key));
             }
-            passed += 1;
-            rows.next();
-            if has_made_way && must_stop() {
-                break;
-            }
-        }
-        rows.status()?;
+            Ok(())
+        })?;
         let _no_transaction = self.writer.lock();
         let mut published = self.published.write();
         hashes.into_iter().for_each(|hash| published.filter.add(hash));
-        match rows.key() {
-            Some(key) => *next = key.to_vec(),
+        match rest {
+            Some(key) => *next = key,
             None => published.filter.is_complete = true,
         }
         Ok(())

@@ -18,7 +18,6 @@ use crate::core::Core;
 use crate::error::{Result, damaged};
 use crate::header::Entry;
 use crate::layout::{UNBURIED_KEY, UNCOLLECTED_KEY, space_in};
-use crate::pace::{Polite, Work};
 use crate::rocks::{FIRST_BYTES, Rocks};
 use crate::row::Column;
 use crate::slot::SLOTS;
@@ -91,21 +90,14 @@ impl Core {
     /// Buries the values of the first keys between two. Returns the next key.
     fn bury_some(&self, from: &[u8], until: &[u8]) -> Result<Option<Vec<u8>>> {
         let (snapshot, begun) = (Snapshot::new(self)?, Instant::now());
-        let mut rows = snapshot.rows(Column::Meta, from, Some(until));
-        let mut polite = Polite::begin(Work::Scan, &self.pace);
-        while let Some((key, value)) = rows.item() {
-            let home = Entry::decode(value)?.body.home();
-            if let Some(home) = home.filter(|_| !snapshot.published.root.is_dead(space_in(key))) {
-                self.with_room(|| self.bury(&home))?;
+        let bury = |key: &[u8], value: &[u8]| match Entry::decode(value)?.body.home() {
+            Some(home) if !snapshot.published.root.is_dead(space_in(key)) => {
+                self.with_room(|| self.bury(&home))
             }
-            let has_made_way = polite.pass(value);
-            rows.next();
-            if has_made_way && begun.elapsed() > TURN {
-                break;
-            }
-        }
-        rows.status()?;
-        Ok(rows.key().map(<[u8]>::to_vec))
+            _ => Ok(()),
+        };
+        let rows = snapshot.rows(Column::Meta, from, Some(until));
+        self.pace.scan(rows, |_| begun.elapsed() > TURN, bury)
     }
 
     /// Step 3. A store without slots needs no large value either.

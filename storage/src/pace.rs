@@ -14,6 +14,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
+use rocksdb::DBRawIterator;
+
+use crate::error::Result;
 
 /// So many bytes are gone through before others get their turn.
 const BYTES_A_TURN: usize = 32 << 10;
@@ -52,6 +55,28 @@ impl Pace {
     pub fn hurry(&self) -> Hurry<'_> {
         self.reasons.lock().count += 1;
         Hurry(&self.reasons)
+    }
+
+    /// Shows `visit` the key and the value of each row. After each turn it asks whether it `must_stop` with so many done, and if so
+    /// returns the key of the next.
+    pub fn scan(
+        &self,
+        mut rows: DBRawIterator<'_>,
+        must_stop: impl Fn(usize) -> bool,
+        mut visit: impl FnMut(&[u8], &[u8]) -> Result<()>,
+    ) -> Result<Option<Vec<u8>>> {
+        let (mut polite, mut done) = (Polite::begin(Work::Scan, self), 0);
+        while let Some((key, value)) = rows.item() {
+            visit(key, value)?;
+            done += 1;
+            let has_made_way = polite.pass(value);
+            rows.next();
+            if has_made_way && must_stop(done) {
+                break;
+            }
+        }
+        rows.status()?;
+        Ok(rows.key().map(<[u8]>::to_vec))
     }
 
     /// How long to rest after a turn of some work; not at all in a hurry.
@@ -102,7 +127,7 @@ pub(crate) enum Work {
     Compaction,
     /// A compaction that collects garbage.
     Collection,
-    /// To count foreign keys, or to bury their values.
+    /// To learn keys, to count foreign ones, or to bury their values.
     Scan,
 }
 

@@ -17,7 +17,6 @@ use crate::core::Core;
 use crate::error::{Fault, Result};
 use crate::header::Entry;
 use crate::layout::{RowKey, slot_in, space_in};
-use crate::pace::{Polite, Work};
 use crate::rocks::Rocks;
 use crate::root::{Reader, Root, Space};
 use crate::row::Column;
@@ -103,19 +102,19 @@ fn count(
     slots: Range<u16>,
     spaces: &mut BTreeMap<u32, Space>,
 ) -> Result<()> {
-    let mut rows =
+    let core = snapshot.core;
+    let rows =
         snapshot.rows(Column::Meta, &slots.start.to_be_bytes(), Some(&slots.end.to_be_bytes()));
-    let mut polite = Polite::begin(Work::Scan, &snapshot.core.pace);
-    while let Some((key, value)) = rows.item() {
-        if polite.pass(value) && snapshot.core.signal.is_stopping() {
-            return Err(Fault::Stopped("the store is being closed".into()).into());
-        }
+    let count = |key: &[u8], value: &[u8]| {
         let id = space_in(key);
         let space = spaces.entry(id).or_insert(Space { id, ..Space::default() });
         space.add(&Entry::decode(value)?.header);
-        rows.next();
+        Ok(())
+    };
+    match core.pace.scan(rows, |_| core.signal.is_stopping(), count)? {
+        Some(_) => Err(Fault::Stopped("the store is being closed".into()).into()),
+        None => Ok(()),
     }
-    Ok(rows.status()?)
 }
 
 impl View<'_> {
