@@ -56,6 +56,12 @@ struct State {
     thread: Option<JoinHandle<()>>,
 }
 
+impl State {
+    fn may_wait(&self) -> bool {
+        !self.is_urgent && !self.is_stopping
+    }
+}
+
 impl Signal {
     /// Waits for the end of the thread, which was [stopped](Self::stop).
     pub fn join(&self) {
@@ -87,16 +93,15 @@ impl Signal {
         self.state.lock().is_stopping
     }
 
-    /// Whether a drain must not wait.
-    fn is_urgent(&self) -> bool {
-        let state = self.state.lock();
-        state.is_urgent || state.is_stopping
+    /// Whether a drain may wait.
+    fn may_wait(&self) -> bool {
+        self.state.lock().may_wait()
     }
 
     /// Waits until then, or until a drain must not wait. False if the thread is to end.
     fn wait_until(&self, time: Instant) -> bool {
         let mut state = self.state.lock();
-        self.wake.wait_while_until(&mut state, |it| !it.is_urgent && !it.is_stopping, time);
+        self.wake.wait_while_until(&mut state, |it| it.may_wait(), time);
         !state.is_stopping
     }
 
@@ -118,7 +123,7 @@ impl Signal {
             self.wake.wait_for(&mut state, look_after);
         }
         let mut waited = Duration::ZERO;
-        while state.is_busy && waited < drain_after && !state.is_urgent && !state.is_stopping {
+        while state.is_busy && waited < drain_after && state.may_wait() {
             state.is_busy = false;
             self.wake.wait_for(&mut state, idle_after);
             waited += idle_after;
@@ -142,9 +147,9 @@ fn run(core: &Arc<Core>) {
             return;
         }
         core.signal.room.notify_all();
-        let is_urgent = || core.signal.is_urgent();
-        let deleted = core.delete_dead_values(is_urgent);
-        if let Err(error) = deleted.and_then(|()| core.learn_keys(&mut next_key, is_urgent)) {
+        let must_stop = || !core.signal.may_wait();
+        let deleted = core.delete_dead_values(must_stop);
+        if let Err(error) = deleted.and_then(|()| core.learn_keys(&mut next_key, must_stop)) {
             tracing::error!(%error, "housekeeping of the store failed");
             return core.fail(&error);
         }
