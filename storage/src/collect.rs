@@ -226,9 +226,9 @@ impl<'c> Collector<'c> {
 impl Drop for Collector<'_> {
     fn drop(&mut self) {
         // A compaction that has begun is waited for.
-        let _hurry = self.is_running().then(|| self.core.pace.hurry());
-        self.is_stopping.store(true, Ordering::Relaxed);
-        if let Some(thread) = self.thread.take() {
+        if let Some(thread) = self.thread.take_if(|thread| !thread.is_finished()) {
+            let _hurry = self.core.pace.hurry();
+            self.is_stopping.store(true, Ordering::Relaxed);
             let _ = thread.join();
         }
     }
