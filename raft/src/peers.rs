@@ -68,6 +68,9 @@ impl Default for PeerOptions {
 const STREAM_WINDOW: u32 = 8 << 20;
 const CONNECTION_WINDOW: u32 = 16 << 20;
 
+/// The largest frame that a node takes. Each is written by a system call of its own, so a chunk of a snapshot fits into one.
+const FRAME_BYTES_MAX: u32 = 256 << 10;
+
 /// So many calls of one connection may be given up before they are read. More pass for an attack, and end the connection.
 /// A node that was held up finds several of each shard; to drop the others, too, would make all shards ask again.
 const GIVEN_UP_MAX: usize = 16 << 10;
@@ -206,7 +209,7 @@ impl Service<Uri> for Dialer {
     }
 }
 
-/// A server for node-to-node traffic, with the windows and probes that its clients expect.
+/// A server for node-to-node traffic, with the windows, frames and probes that its clients expect.
 pub fn server() -> tonic::transport::Server {
     let options = PeerOptions::default();
     tonic::transport::Server::builder()
@@ -214,6 +217,7 @@ pub fn server() -> tonic::transport::Server {
         .http2_keepalive_timeout(Some(options.keepalive_timeout))
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
+        .max_frame_size(FRAME_BYTES_MAX)
         .http2_max_pending_accept_reset_streams(Some(GIVEN_UP_MAX))
 }
 
