@@ -4,7 +4,8 @@
 //! only at the end of the stream would otherwise wait for a sender that waits for it.
 
 use std::fs::File;
-use std::io::{self, Read, Seek, SeekFrom};
+use std::io;
+use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -167,12 +168,12 @@ impl Producer {
     }
 }
 
+/// Up to so many bytes; none at the end of the file.
 async fn read_at(path: PathBuf, offset: u64, count: usize) -> io::Result<Bytes> {
     blocking(move || {
-        let mut file = File::open(path)?;
-        file.seek(SeekFrom::Start(offset))?;
-        let mut data = Vec::with_capacity(count);
-        file.take(count as u64).read_to_end(&mut data)?;
+        let mut data = vec![0; count];
+        let read = File::open(path)?.read_at(&mut data, offset)?;
+        data.truncate(read);
         Ok(Bytes::from(data))
     })
     .await
