@@ -22,6 +22,8 @@ const PARTS: usize = 64;
 const USES_MAX: u32 = 3;
 /// No row takes more than this part of a part's budget.
 const ROW_SHARE: usize = 4;
+/// Whoever forgets rows keeps a part locked for so many places.
+const PLACES_AT_ONCE: usize = 256;
 
 /// Whose row: a store or a [lineage](crate::lineage), and a column of it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -171,16 +173,15 @@ impl Cache {
         part.remove(owner, hash, row);
     }
 
-    /// Forgets some rows.
+    /// Forgets some rows, a few at a time: gigabytes take half a second, and clients need the same locks. One that moves
+    /// meanwhile may stay until it is evicted.
     fn forget(&self, goes: impl Fn(&Cached) -> bool) {
         for part in &self.parts {
-            let mut part = part.lock();
-            let Part { rows, bytes, .. } = &mut *part;
-            rows.retain(|cached| {
-                let stays = !goes(cached);
-                *bytes -= if stays { 0 } else { cached.row.charge() };
-                stays
-            });
+            let places = part.lock().rows.places();
+            for first in (0..places).step_by(PLACES_AT_ONCE) {
+                let gone = part.lock().remove_from(first, &goes);
+                drop(gone);
+            }
         }
     }
 
@@ -275,6 +276,12 @@ impl Part {
         Some(removed.row)
     }
 
+    fn remove_from(&mut self, first: usize, goes: impl Fn(&Cached) -> bool) -> Vec<Cached> {
+        let gone = self.rows.remove_among(first, PLACES_AT_ONCE, goes);
+        self.bytes -= gone.iter().map(|it| it.row.charge()).sum::<usize>();
+        gone
+    }
+
     /// Moves the hand on until the rows fit.
     fn make_room(&mut self, bytes_max: usize) {
         while self.bytes > bytes_max {
@@ -318,6 +325,25 @@ mod tests {
         assert_eq!(get(&cache, two, b"k").as_deref(), Some(&b"2"[..]));
         cache.put(two, hash(b"k"), &Row::absent(b"k"));
         assert_eq!(cache.stats().bytes, 0);
+    }
+
+    #[test]
+    fn a_part_can_be_used_while_its_rows_are_forgotten() {
+        let (cache, owner) = (Cache::new(1 << 30), Owner::new(1, Column::Meta));
+        (0..100_000_u32).for_each(|number| put(&cache, owner, &number.to_be_bytes(), b""));
+        let rows = || cache.parts[0].lock().rows.len();
+        let all = rows();
+        std::thread::scope(|scope| {
+            let watcher = scope.spawn(|| std::iter::repeat_with(rows).find(|left| *left < all));
+            cache.forget(|_| {
+                if !watcher.is_finished() {
+                    std::thread::sleep(std::time::Duration::from_millis(2));
+                }
+                true
+            });
+            assert!(watcher.join().expect("ends") > Some(0));
+        });
+        assert_eq!(cache.stats().rows, 0);
     }
 
     #[test]

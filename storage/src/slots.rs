@@ -125,13 +125,25 @@ impl<S: Slot> Slots<S> {
         Some(removed)
     }
 
-    /// Keeps only some rows.
-    pub fn retain(&mut self, mut stays: impl FnMut(&S) -> bool) {
-        for at in 0..self.slots.len() {
-            while self.slots[at].as_ref().is_some_and(|slot| !stays(slot)) {
-                self.remove(at);
+    /// How many places there are.
+    pub fn places(&self) -> usize {
+        self.slots.len()
+    }
+
+    /// Takes some rows away from so many places.
+    pub fn remove_among(
+        &mut self,
+        first: usize,
+        count: usize,
+        goes: impl Fn(&S) -> bool,
+    ) -> Vec<S> {
+        let mut gone = Vec::new();
+        for at in (first..self.slots.len()).take(count) {
+            while self.slots[at].as_ref().is_some_and(&goes) {
+                gone.extend(self.remove(at));
             }
         }
+        gone
     }
 
     /// All rows, in no order.
@@ -183,7 +195,9 @@ mod tests {
             let (mut slots, mut model) = (Slots::default(), BTreeSet::new());
             for (key, change) in changes {
                 if change == 0 {
-                    slots.retain(|(_, row): &(u64, Row)| row.key() > &[key][..]);
+                    for first in (0..slots.places()).step_by(3) {
+                        slots.remove_among(first, 3, |it: &(u64, Row)| it.1.key() <= &[key][..]);
+                    }
                     model.retain(|other| *other > key);
                 } else if change < 10 {
                     let removed = slots.remove(slots.place(hash(key), is(key)));
