@@ -29,7 +29,7 @@ impl Home {
     /// The same for another shard, whose store is opened only to be prepared.
     pub(super) fn beside(&self, dir: &Path) -> Self {
         let options = Options { background: false, ..self.options.clone() };
-        Self::new(dir.into(), options, self.shared.clone())
+        Self::new(dir.into(), options, self.shared.clone().without_cache())
     }
 
     /// The directory of the store in use.

@@ -181,6 +181,12 @@ impl Shared {
         Self { usage: Arc::new(UsageTable::new(keys, now)), ..self }
     }
 
+    /// For a store that is open only for a moment: at its end it would look for its rows among those of all others.
+    #[must_use]
+    pub fn without_cache(self) -> Self {
+        Self { rows: Arc::new(Cache::new(0)), ..self }
+    }
+
     /// How the memory is divided.
     pub fn budget(&self) -> Budget {
         self.budget
