@@ -205,6 +205,23 @@ async fn idle_beside_busy(idle_entries: u64, segments_max: usize) {
     }
 }
 
+/// They go one at a time, and nothing that is written later is needed to go on with that.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_files_of_a_long_purge_are_all_removed() {
+    let (disk, _wal, mut shard) = one_shard(small_options()).await;
+    shard.step(entries(1, 1..=1000)).await.expect("queued");
+    shard.settle().await;
+    let files = || raft::log::Disk::list(&disk).expect("lists").len();
+    assert!(files() > 30);
+    shard.step(Step::Purge(id(1, 1000))).await.expect("done");
+    let removed = async {
+        while files() > 5 {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(30), removed).await.expect("they are removed");
+}
+
 /// Records queue up faster than files are made: they must fill the files that come, not waste them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_burst_wastes_no_files() {

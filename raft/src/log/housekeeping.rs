@@ -15,7 +15,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 
@@ -33,6 +33,9 @@ const COPY_BYTES: u64 = 1 << 20;
 const LIVE_PART: u64 = 4;
 /// How long to wait before trying again what failed, such as making a file on a full disk.
 const RETRY: Duration = Duration::from_secs(1);
+/// Where the file system discards freed blocks, a sync waits for the removal of a file. A split needs a dozen syncs in a row,
+/// just when many files have become free, so after each the disk is left alone for so many times as long.
+const REST_PER_REMOVAL: u32 = 10;
 
 /// Wakes a thread that has work now and then.
 #[derive(Debug, Default)]
@@ -87,17 +90,19 @@ impl Housekeeper {
 
     pub(super) fn run(&self) {
         loop {
-            let retry = self.turn();
-            if !self.writer.housekeeping.wait(retry) {
+            let pause = self.turn();
+            if !self.writer.housekeeping.wait(pause) {
                 return;
             }
         }
     }
 
-    /// Does what is due. When to try again, if it did not succeed.
+    /// Does what is due. When to go on, if something is left or did not succeed.
     pub(super) fn turn(&self) -> Option<Duration> {
+        let begun = Instant::now();
+        let rest = || RETRY.min(begun.elapsed() * REST_PER_REMOVAL);
         match self.once() {
-            Ok(()) => None,
+            Ok(()) => self.writer.segments.has_surplus().then(rest),
             // A failed or closed log needs no housekeeping.
             Err(LogError::Failed(_) | LogError::Closed) => None,
             // A full disk may have room later.

@@ -219,7 +219,12 @@ impl Segments {
         self.changed.notify_all();
     }
 
-    /// Makes spares until there are enough, and removes files beyond what is worth keeping.
+    /// Whether more files are free than are worth keeping.
+    pub(super) fn has_surplus(&self) -> bool {
+        self.pool.lock().free.len() > self.options.segments_recycled
+    }
+
+    /// Makes spares until there are enough, and removes some of the files that are not worth keeping.
     pub(super) fn prepare(&self) -> Result<()> {
         let discarded = self.discard();
         while let Some(sequence) = self.wanted() {
@@ -320,14 +325,15 @@ impl Segments {
         self.pool.lock().free.extend(free);
     }
 
-    /// Removes free files that have not the usual length, or are too many.
+    /// Removes the free files that have not the usual length, and one of the others if they are too many.
     fn discard(&self) -> Result<()> {
         let surplus: Vec<FreeFile> = {
             let mut pool = self.pool.lock();
             let usual = |free: &FreeFile| free.length == self.options.segment_bytes;
             let (mut kept, mut surplus): (Vec<_>, Vec<_>) = pool.free.drain(..).partition(usual);
-            let count = kept.len().min(self.options.segments_recycled);
-            surplus.extend(kept.drain(count..));
+            if kept.len() > self.options.segments_recycled {
+                surplus.extend(kept.pop());
+            }
             pool.free = kept;
             surplus
         };
@@ -362,6 +368,22 @@ mod tests {
         assert_eq!(Header::decode(&bytes), None);
         assert_eq!(Header::decode(&bytes[..20]), None);
         assert_eq!(Header::decode(&[0; 64]), None);
+    }
+
+    #[test]
+    fn files_that_are_too_many_go_one_at_a_time() {
+        let dir = tempfile::tempdir().expect("creates");
+        let disk = Arc::new(crate::log::Directory::open(dir.path()).expect("opens"));
+        let options = WalOptions { segment_bytes: 99, segments_recycled: 1, ..<_>::default() };
+        let (live, free) = Default::default();
+        let found = Inventory { salt: 7, live, free, next_sequence: 1, next_file: 1 };
+        let segments = Segments::new(disk.clone(), found, options);
+        let free = Vec::from_iter((0..3).map(|_| segments.create().expect("creates")));
+        segments.pool.lock().free = free;
+        for expected in [(2, true), (1, false), (1, false)] {
+            segments.discard().expect("removes");
+            assert_eq!((disk.list().expect("lists").len(), segments.has_surplus()), expected);
+        }
     }
 
     #[test]
