@@ -9,6 +9,7 @@
 //!   there is.
 //! * It changes only while `published` is locked for writing.
 
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use crate::core::{Core, Published};
@@ -56,9 +57,8 @@ impl Filter {
     /// The same keys in the smaller part of the budget that so many slots have. A word gets the bits of all that it replaces.
     pub fn folded(&self, slots: usize) -> Self {
         let (old, new) = (self.words.len(), self.word_count * slots / self.slots.max(1));
-        let replaced = |at: usize| &self.words[at * old / new..((at + 1) * old).div_ceil(new)];
-        let word = |at| replaced(at).iter().fold(0, |bits, word| bits | word);
-        let words = (0..new.min(old)).map(word).collect();
+        let word = |replaced: Range<_>| self.words[replaced].iter().fold(0, |bits, it| bits | it);
+        let words = even_parts(old, new.min(old)).map(word).collect();
         // Unless they come out even, a word at an edge goes into two, and its keys count twice.
         let twice = if old.is_multiple_of(new) { 0 } else { self.keys * new / old };
         Self { words, word_count: new, slots, keys: self.keys + twice, ..*self }
@@ -100,6 +100,21 @@ impl Filter {
         let bits = [0, 6, 12, 18].into_iter().fold(0, |bits, by| bits | 1 << (hash >> by & 63));
         (at as usize, bits)
     }
+}
+
+/// Cuts `0..length` into so many equal parts; a number in which a cut falls is in both. It steps as Bresenham's line does: a shard
+/// waits for a million of them, and divisions take four times as long.
+fn even_parts(length: usize, count: usize) -> impl Iterator<Item = Range<usize>> {
+    let (step, rest) = (length / count.max(1), length % count.max(1));
+    let (mut cut, mut beyond) = (0, 0);
+    (0..count).map(move |_| {
+        let start = cut;
+        (cut, beyond) = (cut + step, beyond + rest);
+        if beyond >= count {
+            (cut, beyond) = (cut + 1, beyond - count);
+        }
+        start..cut + usize::from(beyond > 0)
+    })
 }
 
 impl Core {
@@ -195,9 +210,17 @@ mod tests {
     }
 
     #[test]
+    fn parts_are_those_that_divisions_give() {
+        for (length, count) in (0..50).flat_map(|all| (0..=all).map(move |count| (all, count))) {
+            let part = |at: usize| at * length / count..((at + 1) * length).div_ceil(count);
+            assert!(even_parts(length, count).eq((0..count).map(part)), "{count} of {length}");
+        }
+    }
+
+    #[test]
     fn no_key_is_lost_in_folding() {
         let mut filter = Filter::new(80_000, &Root::default(), true);
-        let hashes = |keys: std::ops::Range<u32>| keys.map(|number| hash(&key(number)));
+        let hashes = |keys: Range<u32>| keys.map(|number| hash(&key(number)));
         hashes(0..2000).for_each(|hash| filter.add(hash));
         for slots in [SLOTS.into(), 16383, 9000, 4500] {
             filter = filter.folded(slots);
@@ -250,7 +273,7 @@ mod tests {
         let options = Options { background: false, ..Options::default() };
         let open = || Store::open(dir.path(), &options, &Shared::new(1 << 20)).expect("opens");
         let store = open();
-        let change = |store: &Store, delete: bool, keys: std::ops::Range<u32>| {
+        let change = |store: &Store, delete: bool, keys: Range<u32>| {
             let mut txn = store.begin();
             for number in keys {
                 match delete {
