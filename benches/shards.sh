@@ -2,7 +2,7 @@
 #
 # shellcheck shell=bash disable=SC2154,SC2317 # compare.sh has the variables, and calls rows by name
 
-all+=(shards shards-3 shards-idle shards-failover disk-hang split-and-move split-and-move-in-turns growth growth-in-turns)
+all+=(shards shards-3 shards-idle shards-failover disk-hang split-and-move split-and-move-in-turns growth growth-in-turns growth-to-memory)
 
 # COUNT N
 split_into() { cluster_at "$2" split --shards "$1" >/dev/null 2>&1; }
@@ -307,8 +307,9 @@ row_growth() {
 row_growth-in-turns() {
   local n joiner
   keys=$(scaled 250000)
+  for n in 0 3; do start_filled "$n" "${patient[@]}"; done
+  [ -z "${to_memory-}" ] || disk=$(mktemp -d -p /dev/shm)
   for n in 0 3; do
-    start_filled "$n" "${patient[@]}"
     for joiner in 1 2; do talus_node $((n + joiner)) --join "127.0.0.1:$((port + 10 * n))" "${patient[@]}"; done
     await "talus$n" has_voters 3 "$n"
     await_rest "$n"
@@ -321,3 +322,6 @@ row_growth-in-turns() {
   await_rest
   print_beside_a_twin 'at rest with 16 shards' sleep 30
 }
+
+# The same where the node with the writer has the disk to itself: the others have their files in memory. They still share the cores.
+row_growth-to-memory() { to_memory=1 row_growth-in-turns; }
