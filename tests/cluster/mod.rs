@@ -462,7 +462,12 @@ impl Cluster {
     /// Fails unless every replica has the same state at one log index.
     pub fn assert_equal_digests(&self) {
         self.wait_for("a digest of each replica of each shard", |it| {
-            let view = it.nodes[it.await_leader()].get("/v1/digest");
+            let url = url_at(it.nodes[it.await_leader()].port, "/v1/digest");
+            let view: serde_json::Value = match ureq::get(url).call() {
+                // The leader has changed meanwhile.
+                Err(ureq::Error::StatusCode(503)) => return false,
+                answer => answer.unwrap().body_mut().read_json().unwrap(),
+            };
             assert_eq!(view["equal"], true, "replicas differ: {view}");
             let shards = view["shards"].as_array().into_iter().flatten().chain([&view]);
             let mut replicas = shards.flat_map(|shard| shard["replicas"].as_array().unwrap());
