@@ -208,7 +208,7 @@ impl Cache {
 }
 
 impl Core {
-    /// Drops all its rows from the cache.
+    /// Drops its rows from the cache, but for those that change their place meanwhile.
     pub fn clear_cache(&self) {
         self.cache.forget(|it| it.owner().store() == self.id || self.is_own_key(it));
     }
@@ -220,7 +220,7 @@ impl Core {
 
 /// What an operator can do to the cache. No answer to a command depends on it.
 impl Store {
-    /// Drops all its rows from the cache.
+    /// Drops its rows from the cache. Clients go on, so a few rows may stay.
     pub fn clear_cache(&self) {
         self.core.clear_cache();
     }
