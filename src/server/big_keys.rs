@@ -76,7 +76,9 @@ async fn walk_regularly(server: &Arc<Server>) {
 
 /// Ends early when the store is gone.
 async fn walk(server: &Arc<Server>, store: &Weak<Store>) -> storage::Result<()> {
-    let is_small = server.shards.load().stats().file_bytes <= SMALL_BYTES_MAX;
+    // The figures of the node may be from before a move brought this store.
+    let own = store.upgrade().map_or(0, |store| store.file_bytes());
+    let is_small = server.shards.load().stats().file_bytes.max(own) <= SMALL_BYTES_MAX;
     let unpaused_until = if is_small { now() + UNPAUSED } else { now() };
     let commits = |store: &Store| store.stats().commits;
     let suspended_at = store.upgrade().filter(|it| it.is_suspended()).map(|it| commits(&it));
