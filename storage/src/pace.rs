@@ -2,7 +2,7 @@
 //!
 //! A sync of the log waits for all that the disk was given before it, so a compaction at full speed makes the slowest writes ten
 //! times slower. While little is written, compactions and scans therefore rest after each short turn. Unlike a limit in bytes a
-//! second, that fits any disk.
+//! second, that fits any disk. What a split leaves to do rests longer beside writes: all members of a shard have it at once.
 //!
 //! A thread that is woken may wait for milliseconds until one that computes has used its turn up, so in a hurry most still yield the core.
 //! Unlike a lower priority, that costs nothing where a core is free, and keeps no lock from anybody.
@@ -26,6 +26,11 @@ const ROW_BYTES: usize = 256;
 const REST_PER_TURN: u32 = 3;
 /// … up to this: a longer turn was spent waiting.
 const REST_MAX: Duration = Duration::from_millis(2);
+/// Beside writes, scans and collections rest so many times as long again, and so do compactions beside a collection. Others do not:
+/// they would fall behind, and hurry.
+const REST_FACTOR_BESIDE_WRITES: u32 = 3;
+/// Writes count as going on for so long after they were noted.
+const WRITES_LINGER: Duration = Duration::from_secs(1);
 /// Beside a scan compactions all but stop. It loads the machine already; and after a split, half of what they would write is about to go.
 const REST_BESIDE_SCAN: Duration = Duration::from_millis(20);
 /// A hurry outlasts its reason by so much, for compactions come after the writes that cause them.
@@ -45,6 +50,8 @@ pub(crate) struct Pace {
 struct Reasons {
     count: usize,
     last_ended: Option<Instant>,
+    /// The one reason to go slower.
+    last_written: Option<Instant>,
 }
 
 /// A reason to hurry, until it is dropped.
@@ -55,6 +62,11 @@ impl Pace {
     pub fn hurry(&self) -> Hurry<'_> {
         self.reasons.lock().count += 1;
         Hurry(&self.reasons)
+    }
+
+    /// A store of the node is being written to.
+    pub fn note_writes(&self) {
+        self.reasons.lock().last_written = Some(Instant::now());
     }
 
     /// Shows `visit` the key and the value of each row. After each turn it asks whether it `must_stop` with so many done, and if so
@@ -80,11 +92,22 @@ impl Pace {
     }
 
     /// How long to rest after a turn of some work; not at all in a hurry.
-    fn rest_after(&self, work: Work, turn: Duration) -> Option<Duration> {
-        let is_beside_scan = work != Work::Scan && self.scans.is_taken();
-        let rest =
-            if is_beside_scan { REST_BESIDE_SCAN } else { REST_MAX.min(turn * REST_PER_TURN) };
-        (!self.hurries_at(Instant::now())).then_some(rest)
+    fn rest_after(&self, work: Work, turn: Duration, now: Instant) -> Option<Duration> {
+        let usual = REST_MAX.min(turn * REST_PER_TURN);
+        let is_clearing_up = work == Work::Scan || self.collections.is_taken();
+        if self.hurries_at(now) {
+            None
+        } else if work != Work::Scan && self.scans.is_taken() {
+            Some(REST_BESIDE_SCAN)
+        } else if is_clearing_up && self.is_written_at(now) {
+            Some(usual * REST_FACTOR_BESIDE_WRITES)
+        } else {
+            Some(usual)
+        }
+    }
+
+    fn is_written_at(&self, now: Instant) -> bool {
+        self.reasons.lock().last_written.is_some_and(|last| now < last + WRITES_LINGER)
     }
 
     fn hurries_at(&self, now: Instant) -> bool {
@@ -156,7 +179,8 @@ impl Polite {
     }
 
     fn make_way(&self) {
-        match self.pace.rest_after(self.work, self.turn_begun.elapsed()) {
+        let now = Instant::now();
+        match self.pace.rest_after(self.work, now - self.turn_begun, now) {
             Some(rest) => std::thread::sleep(rest),
             // On a busy machine it would fall behind the writes.
             None if self.work == Work::Compaction => {}
@@ -173,6 +197,8 @@ mod tests {
     use crate::rocks::FIRST_BYTES;
     use crate::row::Column;
     use crate::{Options, Shared, Store};
+
+    const TURN: Duration = Duration::from_micros(200);
 
     /// One that has flushed a value of so many bytes, so many times.
     fn written(times: usize, bytes: usize) -> (tempfile::TempDir, Arc<Store>) {
@@ -205,10 +231,38 @@ mod tests {
         let (_scan, begun) = (pace.scans.take(|| false), Instant::now());
         assert!(rocks.compact(Column::Chunks, &FIRST_BYTES));
         assert!(begun.elapsed() >= 10 * REST_BESIDE_SCAN);
-        let turn = REST_MAX / 10;
-        assert_eq!(pace.rest_after(Work::Scan, turn), Some(turn * REST_PER_TURN));
+        let rest = |work| pace.rest_after(work, TURN, Instant::now());
+        assert_eq!(rest(Work::Scan), Some(TURN * REST_PER_TURN));
         let _hurry = store.hurry();
-        assert_eq!([Work::Compaction, Work::Scan].map(|it| pace.rest_after(it, turn)), [None; 2]);
+        assert_eq!([Work::Compaction, Work::Scan].map(rest), [None; 2]);
+    }
+
+    #[test]
+    fn clearing_up_rests_longer_beside_writes() {
+        let (pace, begun) = (Pace::default(), Instant::now());
+        let factors = |at| {
+            let rest = |work| pace.rest_after(work, TURN, at).expect("rests") / REST_PER_TURN;
+            [Work::Scan, Work::Compaction].map(|work| rest(work).as_micros() / TURN.as_micros())
+        };
+        assert_eq!(factors(begun), [1, 1]);
+        pace.note_writes();
+        assert_eq!(factors(begun), [3, 1]);
+        let _collection = pace.collections.take(|| false);
+        assert_eq!(factors(begun), [3, 3]);
+        assert_eq!(factors(Instant::now() + WRITES_LINGER), [1, 1]);
+    }
+
+    #[test]
+    fn the_writes_of_a_store_are_noted() {
+        let dir = tempfile::tempdir().expect("creates");
+        let (shared, begun) = (Shared::new(64 << 20), Instant::now());
+        let store = Store::open(dir.path(), &Options::default(), &shared).expect("opens");
+        while !shared.pace.is_written_at(begun) {
+            assert!(begun.elapsed() < Duration::from_secs(30), "the writes are not noted");
+            let mut txn = store.begin();
+            txn.set_string(b"key", b"value", None).expect("sets");
+            store.commit(txn, Bytes::new()).expect("commits");
+        }
     }
 
     #[test]
