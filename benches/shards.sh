@@ -244,18 +244,19 @@ patient=(--set raft.election_timeout_min_ms=4000 --set raft.election_timeout_max
 # shellcheck disable=SC2086 # a node that is not there is no word
 signal_side() { kill -s "$1" "${pids[writer$2]}" "${pids[talus$2]}" ${pids[talus$(($2 + 1))]:-} ${pids[talus$(($2 + 2))]:-}; }
 
-# WHAT COMMAND...: nodes 0 and 3 have a writer each, and take turns until the command ends. A pause makes one write slow, on either side.
+# WHAT COMMAND...: nodes 0 and 3 have a writer each, and take turns until the command ends.
+# The write in which a pause falls does not count: on three nodes that is nearly one in a hundred, and more on the slower side.
 print_beside_a_twin() {
-  local work n input inputs=() ours theirs
+  local work n input inputs=() ours theirs turn=0.5
   "${@:2}" >/dev/null &
   work=$!
   for n in 0 3; do
-    exec {input}> >(exec "${writer[@]}" "127.0.0.1:$((port + 10 * n))" >"$dir/writer$n")
+    exec {input}> >(exec "${writer[@]}" "127.0.0.1:$((port + 10 * n))" --pause $turn >"$dir/writer$n")
     pids[writer$n]=$! inputs+=("$input")
   done
   while kill -0 "$work" 2>/dev/null; do
-    signal_side STOP 3 && signal_side CONT 0 && sleep 0.5
-    signal_side STOP 0 && signal_side CONT 3 && sleep 0.5
+    signal_side STOP 3 && signal_side CONT 0 && sleep $turn
+    signal_side STOP 0 && signal_side CONT 3 && sleep $turn
   done
   signal_side CONT 0
   for input in "${inputs[@]}"; do exec {input}>&-; done
