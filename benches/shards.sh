@@ -240,9 +240,13 @@ row_split-and-move() {
 # So that a pause is no reason for an election.
 patient=(--set raft.election_timeout_min_ms=4000 --set raft.election_timeout_max_ms=8000)
 
-# SIGNAL N: to the node of that number, those that have joined it, and their writer
-# shellcheck disable=SC2086 # a node that is not there is no word
-signal_side() { kill -s "$1" "${pids[writer$2]}" "${pids[talus$2]}" ${pids[talus$(($2 + 1))]:-} ${pids[talus$(($2 + 2))]:-}; }
+# SIGNAL N: to the node of that number, those that have joined it (N + 1, 2, 6, 7 and 8), and their writer
+signal_side() {
+  local step side=("${pids[writer$2]}")
+  # shellcheck disable=SC2206 # a node that is not there is no word
+  for step in 0 1 2 6 7 8; do side+=(${pids[talus$(($2 + step))]:-}); done
+  kill -s "$1" "${side[@]}"
+}
 
 # WHAT COMMAND...: nodes 0 and 3 have a writer each, and take turns until the command ends.
 # The write in which a pause falls does not count: on three nodes that is nearly one in a hundred, and more on the slower side.
@@ -266,8 +270,9 @@ print_beside_a_twin() {
 }
 
 # The same against a cluster that does nothing else, so that a host which is slow for a minute is slow for both.
+# Each round is one more move; the way back has no limit, and is not measured.
 row_split-and-move-in-turns() {
-  local n options=(--set shards.voters=1 "${patient[@]}")
+  local n round options=(--set shards.voters=1 "${patient[@]}")
   keys=$(scaled 1250000)
   for n in 0 3; do start_filled "$n" "${options[@]}"; done
   # Until compactions hurry no more.
@@ -278,12 +283,23 @@ row_split-and-move-in-turns() {
   print_beside_a_twin 'in the minute after it' sleep 120
   split_into 2 3
   for n in 0 3; do
-    talus_node $((n + 1)) --join "127.0.0.1:$((port + 10 * n))" "${options[@]}"
+    talus_node $((n + 1)) --join "127.0.0.1:$((port + 10 * n))" "${options[@]}" --set shards.move_bytes_per_s=0
     await "talus$((n + 1))" has_voters 2 "$n"
     await_rest "$n"
   done
-  print_beside_a_twin 'in a move of one half at 32 MB/s' cluster_at 0 move 8192 --from 1 --to "$(id_of 1)"
+  for round in $(seq "$rounds"); do
+    if ((round > 1)); then
+      cluster_at 0 move 8192 --from "$(id_of 1)" --to 1 >/dev/null
+      # Until the node that it has left has freed its files.
+      sleep 40
+      await_rest
+    fi
+    print_beside_a_twin 'in a move of one half at 32 MB/s' cluster_at 0 move 8192 --from 1 --to "$(id_of 1)"
+  done
 }
+
+# N
+are_six() { cluster_at "$1" health | grep -q '^healthy: 6 of 6'; }
 
 row_growth() {
   local n usual before
@@ -297,8 +313,7 @@ row_growth() {
   before=$(megabytes_at_first)
   print_beside_a_writer "three nodes with $keys keys of 4 KB split into 16 shards" split_into 16 0
   for n in 3 4 5; do talus_node "$n" --join "$talus"; done
-  are_six() { cluster_at 0 health | grep -q '^healthy: 6 of 6'; }
-  await talus0 are_six
+  await talus0 are_six 0
   measure_at_rest
   print_beside_a_writer 'their spread over six nodes' cluster_at 0 balance --start
   await_rest
@@ -322,6 +337,13 @@ row_growth-in-turns() {
   print_beside_a_twin 'in the half minute after it' sleep 60
   await_rest
   print_beside_a_twin 'at rest with 16 shards' sleep 30
+  split_into 16 3
+  for n in 0 3; do
+    for joiner in 6 7 8; do talus_node $((n + joiner)) --join "127.0.0.1:$((port + 10 * n))" "${patient[@]}"; done
+    await "talus$n" are_six "$n"
+    await_rest "$n"
+  done
+  print_beside_a_twin 'while they spread over six nodes' cluster_at 0 balance --start
 }
 
 # The same where the node with the writer has the disk to itself: the others have their files in memory. They still share the cores.
