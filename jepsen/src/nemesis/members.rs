@@ -64,8 +64,13 @@ fn demote<'a>(cluster: &'a Cluster, nodes: &[u32]) -> Installed<'a> {
 
 fn remove_leader(cluster: &Cluster) -> Installed<'_> {
     let leader = leader(cluster)?;
-    cluster.remove(leader, None)?;
+    retry_until_vacated(cluster, || cluster.remove(leader, None))?;
     Ok(Effect::of("remove-leader", &[leader], move || cluster.readmit(leader)))
+}
+
+/// Asks again for what ends a member: its shards have to leave it first, which takes longer than a request may.
+fn retry_until_vacated(cluster: &Cluster, ask: impl FnMut() -> Outcome) -> Outcome {
+    retry_for(if cluster.options().has_shards() { VACATE_MAX } else { Duration::ZERO }, ask)
 }
 
 /// What the old leader is asked it must not be able to do; it goes by the word of the others.
@@ -109,12 +114,11 @@ fn elected(cluster: &Cluster, old: u32, until: &Until<'_>) -> Outcome {
 
 pub(super) fn replace(cluster: &Cluster, node: u32) -> Installed<'_> {
     join_spare(cluster, false)?;
-    let limit = if cluster.options().has_shards() { VACATE_MAX } else { Duration::ZERO };
     let replace = || match cluster.is_removed(node) {
         true => Ok(()),
         false => cluster.replace(node, cluster.spare()),
     };
-    let replaced = demote_spare(cluster).and_then(|()| retry_for(limit, replace));
+    let replaced = demote_spare(cluster).and_then(|()| retry_until_vacated(cluster, replace));
     replaced.inspect_err(|_| drop(dismiss_spare(cluster)))?;
     Ok(Effect::of("replace", &[node], move || {
         cluster.readmit(node)?;
