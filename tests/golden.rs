@@ -11,15 +11,8 @@
 //!   Valkey, those `# talus-only` from Talus. Replies that match already, placeholders included, are
 //!   kept. Run it with `--test-threads=1` and review the diff.
 //! * `TALUS_VALKEY=/path/to/valkey-server` names a Valkey.
-#![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
-mod missing;
-#[path = "cluster/mod.rs"]
-mod processes;
-#[path = "golden/mod.rs"]
-mod runner;
-
-use runner::{Flavor, Machine, Mode, Process, Suite, Trio};
+use crate::runner::{Flavor, Machine, Mode, Process, Suite, Trio};
 
 fn talus() -> Process {
     Process::talus(env!("CARGO_BIN_EXE_talus").into()).unwrap()
@@ -28,9 +21,9 @@ fn talus() -> Process {
 #[test]
 fn redis_answers_as_recorded() {
     let Some(mut redis) = Process::redis().unwrap() else {
-        return missing::skip("redis-server");
+        return crate::missing::skip("redis-server");
     };
-    if runner::updating() {
+    if crate::runner::updating() {
         Suite::load().record(&mut redis);
     }
     for mode in Mode::ALL {
@@ -41,9 +34,9 @@ fn redis_answers_as_recorded() {
 #[test]
 fn valkey_answers_as_recorded() {
     let Some(mut valkey) = Process::valkey().unwrap() else {
-        return missing::skip("the Valkey that TALUS_VALKEY names");
+        return crate::missing::skip("the Valkey that TALUS_VALKEY names");
     };
-    if runner::updating() {
+    if crate::runner::updating() {
         Suite::load().record(&mut valkey);
     }
     for mode in Mode::ALL {
@@ -54,7 +47,7 @@ fn valkey_answers_as_recorded() {
 #[test]
 fn talus_answers_in_resp2() {
     let mut talus = talus();
-    if runner::updating() {
+    if crate::runner::updating() {
         Suite::load().record(&mut talus);
     }
     Suite::load().run(&mut talus, Mode::Resp2);

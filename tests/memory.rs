@@ -1,10 +1,6 @@
 //! A node lives within the memory that its control group allows, whatever is written to it.
 //!
 //! Groups need root and a hierarchy that limits memory. Where they are missing the test is skipped.
-#![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
-
-#[path = "cluster/mod.rs"]
-mod processes;
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -13,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use processes::Node;
+use crate::processes::Node;
 use resp::Reply;
 
 const MB: u64 = 1 << 20;

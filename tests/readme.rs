@@ -10,7 +10,6 @@
 //! ```
 //!
 //! A page that links to README's cluster of three begins with that. One page alone: `PAGE=grow`.
-#![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 use std::fs::{File, read_dir, read_to_string, write};
 use std::os::unix::process::CommandExt;

@@ -1,8 +1,4 @@
 //! Nodes that must not start: one line that says why, another exit code than 0, and nothing written.
-#![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
-
-#[path = "cluster/mod.rs"]
-mod processes;
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;
@@ -10,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-use processes::{Cluster, Node, free_port};
+use crate::processes::{Cluster, Node, free_port};
 use resp::Reply;
 use talus::config::address::{HTTP_ABOVE, RPC_ABOVE};
 

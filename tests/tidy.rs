@@ -1,5 +1,4 @@
 //! The shape of the source tree, kept by a test.
-#![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -44,33 +43,37 @@ fn sources() -> Vec<PathBuf> {
     dirs.iter().flat_map(|dir| files_below(dir, "rs")).collect()
 }
 
+/// The crates below `src/`. Each may depend only on those after it.
+const LAYERS: [&str; 8] =
+    ["node", "admin", "server", "backup", "migrate", "replication", "base", "commands"];
+
+/// The workspace crates that the crate in `dir` depends on.
+fn dependencies(dir: &str) -> BTreeSet<&'static str> {
+    let text = std::fs::read_to_string(root().join(dir).join("Cargo.toml")).unwrap();
+    let names = text.lines().filter_map(|line| line.strip_suffix(".workspace = true"));
+    let names = BTreeSet::from_iter(names.map(|name| name.trim_start_matches("talus-")));
+    let ours = ["lua", "proto", "raft", "resp", "storage"].into_iter().chain(LAYERS);
+    ours.filter(|name| names.contains(name)).collect()
+}
+
 #[test]
 fn crates_depend_in_one_direction() {
-    let ours = ["lua", "proto", "raft", "resp", "storage"];
-    let depends = |manifest: &str| -> BTreeSet<&str> {
-        let text = std::fs::read_to_string(root().join(manifest)).unwrap();
-        let uses = |name: &&str| text.lines().any(|l| l == format!("{name}.workspace = true"));
-        ours.into_iter().filter(uses).collect()
-    };
-    assert_eq!(depends("resp/Cargo.toml"), BTreeSet::new());
-    assert_eq!(depends("proto/Cargo.toml"), BTreeSet::new());
-    assert_eq!(depends("storage/Cargo.toml"), BTreeSet::new());
-    assert_eq!(depends("jepsen/Cargo.toml"), BTreeSet::new());
-    assert_eq!(depends("src/lua/Cargo.toml"), BTreeSet::from(["resp"]));
-    assert_eq!(depends("raft/Cargo.toml"), BTreeSet::from(["proto"]));
+    for leaf in ["resp", "proto", "storage", "jepsen"] {
+        assert_eq!(dependencies(leaf), BTreeSet::new());
+    }
+    assert_eq!(dependencies("src/lua"), BTreeSet::from(["resp"]));
+    assert_eq!(dependencies("raft"), BTreeSet::from(["proto"]));
+    assert_eq!(dependencies("src/commands"), BTreeSet::from(["lua", "resp", "storage"]));
+    for (at, layer) in LAYERS.iter().enumerate() {
+        let used = dependencies(&format!("src/{layer}"));
+        let above = LAYERS[..at].iter().find(|above| used.contains(*above));
+        assert_eq!(above, None, "{layer} depends on a higher layer");
+    }
 }
 
 #[test]
 fn commands_know_neither_network_nor_clock() {
-    let forbidden = [
-        "tokio",
-        "raft::",
-        "crate::server",
-        "crate::node",
-        "crate::config",
-        "std::time",
-        "std::net",
-    ];
+    let forbidden = ["tokio", "std::time", "std::net"];
     let is_test = |path: &PathBuf| path.components().any(|part| part.as_os_str() == "tests");
     for path in files_below("src/commands", "rs").into_iter().filter(|path| !is_test(path)) {
         let text = std::fs::read_to_string(&path).unwrap();
@@ -79,56 +82,6 @@ fn commands_know_neither_network_nor_clock() {
             assert!(!uses, "{} uses {word}", path.display());
         }
     }
-}
-
-/// What `src/` consists of: each knows some of those after it, and none before.
-const ROOMS: [&str; 22] = [
-    "node",
-    "cli",
-    "book",
-    "admin",
-    "server",
-    "session",
-    "router",
-    "threads",
-    "backup",
-    "keyspace",
-    "migrate",
-    "clients",
-    "commands",
-    "lua",
-    "telemetry",
-    "members",
-    "tls",
-    "config",
-    "identity",
-    "clock",
-    "fault",
-    "main",
-];
-
-#[test]
-fn arrows_between_the_parts_of_the_server_run_down() {
-    for (at, room) in ROOMS.iter().enumerate() {
-        let own = [root().join("src").join(room).with_extension("rs")];
-        let files = files_below_if_any(&format!("src/{room}")).into_iter().chain(own);
-        // The book is given the command line from above, and its links are tested with the real one.
-        for path in files.filter(|path| path.exists() && !path.ends_with("book/tests.rs")) {
-            let text = std::fs::read_to_string(&path).unwrap();
-            let above =
-                ROOMS[..at].iter().find(|above| text.contains(&format!("crate::{above}::")));
-            assert_eq!(above, None, "{} looks up", path.display());
-        }
-    }
-    let there = std::fs::read_dir(root().join("src")).unwrap().flatten();
-    for path in there.map(|entry| entry.path()).filter(|path| !path.ends_with("lib.rs")) {
-        let name = path.file_stem().unwrap().to_str().unwrap();
-        assert!(ROOMS.contains(&name), "{name} has no place among the others");
-    }
-}
-
-fn files_below_if_any(dir: &str) -> Vec<PathBuf> {
-    if root().join(dir).is_dir() { files_below(dir, "rs") } else { Vec::new() }
 }
 
 #[test]

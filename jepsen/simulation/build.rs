@@ -1,6 +1,10 @@
 //! Compiles what stands for the operating system in the simulation.
 
+#[path = "../../storage/build.rs"]
+mod rocksdb;
+
 fn main() {
+    rocksdb::main();
     const SOURCES: [&str; 2] = ["os.c", "files.c"];
     SOURCES.iter().for_each(|source| println!("cargo:rerun-if-changed={source}"));
     let archive = "simulated_os";

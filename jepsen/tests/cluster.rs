@@ -2,10 +2,6 @@
 //! however its harness ends.
 //!
 //! The variable TALUS names the server's binary.
-#![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
-
-#[path = "../../tests/missing/mod.rs"]
-mod missing;
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpStream};
@@ -27,17 +23,17 @@ const VICTIM: &str = "JEPSEN_TEST_VICTIM";
 /// Options for three nodes; `None` if this machine cannot have them.
 fn options(mode: Mode, dir: &Path) -> Option<Options> {
     let Some(talus) = std::env::var_os("TALUS") else {
-        missing::skip("a server that TALUS names");
+        crate::missing::skip("a server that TALUS names");
         return None;
     };
     let lacking = lacks(mode);
     if !lacking.is_empty() {
-        missing::skip(lacking.join(", "));
+        crate::missing::skip(lacking.join(", "));
         return None;
     }
     let no_disks = disk::lacks();
     if !no_disks.is_empty() {
-        missing::skip(no_disks.join(", "));
+        crate::missing::skip(no_disks.join(", "));
     }
     let has_disks = mode == Mode::Namespaces && no_disks.is_empty();
     Some(Options {
@@ -223,7 +219,10 @@ fn victim() {
 fn start_victim(mode: Mode, dir: &Path) -> Child {
     let mode = if mode == Mode::Loopback { "loopback" } else { "namespaces" };
     let mut victim = Command::new(std::env::current_exe().unwrap());
-    victim.args(["victim", "--exact", "--nocapture"]).env(VICTIM, mode).env("JEPSEN_TEST_DIR", dir);
+    victim
+        .args(["cluster::victim", "--exact", "--nocapture"])
+        .env(VICTIM, mode)
+        .env("JEPSEN_TEST_DIR", dir);
     let mut victim = victim.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(victim.stderr.take().unwrap()).lines().map_while(Result::ok);
     assert!(lines.any(|line| line == "the cluster is up"), "the cluster does not start");

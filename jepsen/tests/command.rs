@@ -1,8 +1,4 @@
 //! The command as a shell starts it.
-#![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
-
-#[path = "../../tests/missing/mod.rs"]
-mod missing;
 
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
@@ -71,7 +67,7 @@ fn without(program: &str) -> Option<Command> {
     command.args(["--mount", "sh", "-c"]);
     let can = command.args([&hide, "true"]).stderr(Stdio::null()).status();
     if !can.is_ok_and(|status| status.success()) {
-        missing::skip(format_args!("the right to hide {program}, or {program} itself"));
+        crate::missing::skip(format_args!("the right to hide {program}, or {program} itself"));
         return None;
     }
     let mut command = Command::new("unshare");

@@ -3,7 +3,6 @@
 //!
 //! Without `redis-server`, or the variable TALUS that names a server's binary, a test is skipped, and
 //! says so.
-#![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, TcpListener};

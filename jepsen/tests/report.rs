@@ -3,11 +3,7 @@
 //! The report of a small run is kept in `tests/golden/report`; `UPDATE_GOLDEN=1` writes it anew, for
 //! a reader to look at the difference.
 
-#![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
-
-#[path = "report/invented.rs"]
 mod invented;
-#[path = "report/wellformed.rs"]
 mod wellformed;
 
 use std::collections::BTreeMap;

@@ -3,10 +3,6 @@
 //!
 //! It is no fault of a run, whose checkers rightly forbid what it does: it loses the last seconds.
 //! The variable TALUS names the server's binary.
-#![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
-
-#[path = "../../tests/missing/mod.rs"]
-mod missing;
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -106,7 +102,7 @@ fn compare(writes: &[Write], (index, mut found): (i64, BTreeSet<i64>)) {
 fn what_was_acknowledged_up_to_an_index_is_restored_and_nothing_after_it() {
     let lacking = lacks(Mode::Loopback);
     let Some(talus) = std::env::var_os("TALUS").filter(|_| lacking.is_empty()) else {
-        return missing::skip(format!("a server that TALUS names, or {lacking:?}"));
+        return crate::missing::skip(format!("a server that TALUS names, or {lacking:?}"));
     };
     let dir = tempfile::tempdir().unwrap();
     let backups = dir.path().join("backups");

@@ -1,11 +1,9 @@
 //! Power failures: at every point, with any part of what was not synced lost or kept.
 
-mod log_disk;
-
 use std::time::Duration;
 
+use crate::log_disk::{Driven, MemoryDisk, Model, Step, open, small_options};
 use bytes::Bytes;
-use log_disk::{Driven, MemoryDisk, Model, Step, open, small_options};
 use raft::log::WalOptions;
 use raft::types::{Command, Entry, LeaderId, LogId, Payload};
 use rand::rngs::StdRng;

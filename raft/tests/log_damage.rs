@@ -1,14 +1,12 @@
 //! Damage to what was durable: the log does not open, and says where.
 
-mod log_disk;
-
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use crate::log_disk::{C, Driven, MemoryDisk, Model, Step, open, small_options};
 use bytes::Bytes;
-use log_disk::{C, Driven, MemoryDisk, Model, Step, open, small_options};
 use openraft::storage::RaftLogStorage;
 use raft::ShardId;
 use raft::log::{Disk, LogError, Wal, WalOptions};

@@ -1,12 +1,10 @@
 //! The log against a model: any steps on any shards, with restarts in between.
 
-mod log_disk;
-
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::log_disk::{C, Driven, MemoryDisk, Step, open, small_options};
 use bytes::Bytes;
-use log_disk::{C, Driven, MemoryDisk, Step, open, small_options};
 use openraft::storage::{RaftLogReader, RaftLogStorage};
 use parking_lot::Mutex;
 use proptest::prelude::*;
@@ -326,5 +324,5 @@ async fn a_directory_serves_as_disk() {
     drop((wal, shard));
     let (wal, found) = Wal::open(&path, WalOptions::default()).expect("opens");
     assert_eq!(found[&ShardId(0)].last, Some(id(1, 1000)));
-    assert_eq!(log_disk::read(&mut wal.shard(ShardId(0), None)).await, model);
+    assert_eq!(crate::log_disk::read(&mut wal.shard(ShardId(0), None)).await, model);
 }

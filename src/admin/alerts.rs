@@ -1,12 +1,14 @@
 //! What is wrong with a cluster, and the command that mends it: the rules of `talus doctor` and `/v1/alerts`.
 
 use super::backend::{ClusterView, Health, MemberView, Quorum, State};
+use super::failure::Failure;
 use super::refusal::Refusal;
 use super::routes::{Backend, Output};
 use axum::Json;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use std::fmt;
 use utoipa::ToSchema;
 
 /// How bad it is; also the exit code of the doctor.
@@ -35,13 +37,30 @@ pub struct Finding {
     pub mend: Option<String>,
 }
 
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let grade = ["ok", "warn", "FAIL"][self.grade as usize];
+        writeln!(f, " {grade:<4}  {:<11} {}", self.topic, self.text)?;
+        self.mend.iter().try_for_each(|mend| writeln!(f, "{:19}mend: {mend}", ""))
+    }
+}
+
 impl Finding {
-    pub(crate) fn ok(topic: &str, text: impl Into<String>) -> Self {
+    #[doc(hidden)]
+    pub fn of(topic: &str, failure: Failure) -> Vec<Self> {
+        let finding =
+            |(text, mend)| Self { grade: Grade::Failure, topic: topic.into(), text, mend };
+        failure.into_reasons().into_iter().map(finding).collect()
+    }
+
+    #[doc(hidden)]
+    pub fn ok(topic: &str, text: impl Into<String>) -> Self {
         Self { grade: Grade::Ok, topic: topic.into(), text: text.into(), mend: None }
     }
 
     /// Makes it a warning if `is_bad`, and says `why` that matters.
-    pub(crate) fn warn_if(self, is_bad: bool, why: &str, mend: impl Into<String>) -> Self {
+    #[doc(hidden)]
+    pub fn warn_if(self, is_bad: bool, why: &str, mend: impl Into<String>) -> Self {
         if !is_bad {
             return self;
         }
@@ -49,11 +68,13 @@ impl Finding {
         Self { grade: Grade::Warning, text, mend: Some(mend.into()), ..self }
     }
 
-    pub(crate) fn warning(topic: &str, text: impl Into<String>, mend: Option<String>) -> Self {
+    #[doc(hidden)]
+    pub fn warning(topic: &str, text: impl Into<String>, mend: Option<String>) -> Self {
         Self { grade: Grade::Warning, mend, ..Self::ok(topic, text) }
     }
 
-    pub(crate) fn failure(topic: &str, text: impl Into<String>, mend: impl Into<String>) -> Self {
+    #[doc(hidden)]
+    pub fn failure(topic: &str, text: impl Into<String>, mend: impl Into<String>) -> Self {
         Self { grade: Grade::Failure, mend: Some(mend.into()), ..Self::ok(topic, text) }
     }
 }
@@ -63,7 +84,8 @@ impl Finding {
     (status = 200, body = Vec<Finding>),
     (status = 401, body = Refusal),
 ))]
-pub(super) async fn alerts(backend: Backend) -> Output<Vec<Finding>> {
+#[doc(hidden)]
+pub async fn alerts(backend: Backend) -> Output<Vec<Finding>> {
     Ok(Json(backend.alerts().await?))
 }
 
@@ -206,7 +228,7 @@ impl ClusterView {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::tests::facts;
+    use crate::fake::facts;
 
     fn troubles(states: &[State], change: impl FnOnce(&mut [MemberView])) -> Vec<String> {
         let mut facts = facts(states);

@@ -14,7 +14,6 @@ use super::listener::Peer;
 use super::refusal::{Code, Refusal};
 use super::routes::Backend;
 use super::sessions;
-use crate::clock::wall_clock_ms;
 use axum::body::{Body, to_bytes};
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::Method;
@@ -26,6 +25,7 @@ use serde::Serialize;
 use serde_json::Value;
 use std::collections::VecDeque;
 use std::sync::Arc;
+use talus_base::clock::wall_clock_ms;
 use utoipa::ToSchema;
 
 const ENTRIES_MAX: usize = 1000;

@@ -11,15 +11,15 @@ use super::preflight::Preflight;
 use super::refusal::Refusal;
 use super::shards::{Reshard, ShardsView};
 use super::stats::{Event, Stats};
-use crate::backup::Job;
-use crate::commands::effects::{Page, Watch};
-use crate::commands::export::Format;
-use crate::config::live::Shown;
-use crate::server::Export;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use std::ops::{Not, Range};
+use talus_backup::Job;
+use talus_base::config::live::Shown;
+use talus_commands::effects::{Page, Watch};
+use talus_commands::export::Format;
+use talus_server::Export;
 use utoipa::ToSchema;
 
 /// An answer that takes its time.

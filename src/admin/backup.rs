@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 
 use super::routes::{Backend, Input, Output};
 use super::{Code, Done, Refusal};
-use crate::backup::{Error, Job};
+use talus_backup::{Error, Job};
 
 /// How the backups of a cluster are.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -48,7 +48,7 @@ impl BackupView {
     /// The last verified backup, for people.
     pub fn verified(&self) -> String {
         let Some(at) = self.verified_ms else { return "no backup is verified".into() };
-        let age = Duration::from_secs(crate::clock::wall_clock_ms().saturating_sub(at) / 1000);
+        let age = Duration::from_secs(talus_base::clock::wall_clock_ms().saturating_sub(at) / 1000);
         format!("the last verified backup is {} old", humantime::format_duration(age))
     }
 }

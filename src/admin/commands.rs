@@ -11,9 +11,6 @@ use super::backend::Reader;
 use super::listener::Peer;
 use super::refusal::{Code, Refusal};
 use super::routes::{Backend, Input, Output};
-use crate::commands::acl::AclVerb;
-use crate::commands::verbs::{AdminVerb, ClusterVerb, Question, SentinelVerb, SessionVerb};
-use crate::commands::{self, Args, Command, Handler};
 use axum::extract::{ConnectInfo, State};
 use axum::{Extension, Json};
 use bytes::Bytes;
@@ -22,6 +19,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use talus_commands::acl::AclVerb;
+use talus_commands::verbs::{AdminVerb, ClusterVerb, Question, SentinelVerb, SessionVerb};
+use talus_commands::{Args, Command, Handler};
 use utoipa::ToSchema;
 
 /// Where commands are sent.
@@ -126,7 +126,7 @@ fn parse(line: &str) -> Result<Parsed, Refusal> {
     let words = resp::split_arguments(line.as_bytes()).filter(|words| !words.is_empty());
     let words = words.ok_or_else(|| bad("a command is empty, or its quotes do not match"))?;
     let request: Request = words.into_iter().map(Bytes::from).collect();
-    let command = commands::find(&request).map_err(bad)?;
+    let command = talus_commands::find(&request).map_err(bad)?;
     match effect(command, &request).map_err(bad)? {
         Effect::NeedsConnection => {
             Err(bad(format!("{} needs a connection that lasts", name(command)))

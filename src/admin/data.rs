@@ -7,8 +7,6 @@
 use super::Limits;
 use super::backend::{AdminBackend, Reader};
 use super::refusal::{Code, Refusal};
-use crate::commands::effects::{Page, Watch};
-use crate::commands::export::Format;
 use axum::body::Body;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
@@ -22,6 +20,8 @@ use serde::Deserialize;
 use serde_json::json;
 use std::convert::Infallible;
 use std::sync::Arc;
+use talus_commands::effects::{Page, Watch};
+use talus_commands::export::Format;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use utoipa::IntoParams;
 

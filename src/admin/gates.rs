@@ -6,7 +6,6 @@ use super::listener::Peer;
 use super::refusal::{Code, Refusal};
 use super::sessions::{self, InSession};
 use super::{Limits, commands};
-use crate::config::address::host_and_port;
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::{Method, header};
 use axum::middleware::Next;
@@ -14,6 +13,7 @@ use axum::response::{IntoResponse, Response};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use talus_base::config::address::host_and_port;
 
 /// Gives a request up that takes too long. What it asked for may still happen.
 pub async fn in_time(State(limits): State<Limits>, request: Request, next: Next) -> Response {

@@ -1,6 +1,5 @@
 //! Accepting HTTP connections: so many at a time, and none that stays silent for ever.
 
-use crate::tls::{self, Accepted, Tls};
 use axum::extract::connect_info::Connected;
 use axum::serve::{IncomingStream, Listener};
 use raft::Wire;
@@ -11,6 +10,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
+use talus_base::tls::{self, Accepted, Tls};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpListener;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};

@@ -5,7 +5,7 @@ use axum::extract::State;
 
 use super::routes::{Backend, Input, Output};
 use super::{Done, Refusal};
-pub use crate::migrate::{Cutover, Source, Status};
+pub use talus_migrate::{Cutover, Source, Status};
 
 /// What may be asked of a migration.
 pub enum Order {

@@ -4,6 +4,7 @@ use axum::Json;
 use axum::extract::rejection::{JsonRejection, PathRejection, QueryRejection};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use raft::MembershipError;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use utoipa::ToSchema;
@@ -116,3 +117,25 @@ macro_rules! from_rejections {
 }
 
 from_rejections!(JsonRejection, PathRejection, QueryRejection);
+
+impl From<MembershipError> for Refusal {
+    fn from(error: MembershipError) -> Refusal {
+        use MembershipError as E;
+        let code = match &error {
+            E::NotLeader { .. } => Code::NotLeader,
+            E::UnknownMember(_) => Code::NotFound,
+            E::AlreadyMember(_) | E::AddressTaken { .. } | E::AlreadyVoter(_) | E::NotVoter(_) => {
+                Code::Conflict
+            }
+            E::AddressAnswers { .. } | E::AwaitsSnapshot(_) | E::Refused(_) => Code::Conflict,
+            E::InProgress | E::Behind { .. } => Code::Conflict,
+            E::Replica(_) | E::TooManyVoters | E::LastVoter(_) | E::NoQuorum { .. } => {
+                Code::WouldBreak
+            }
+            E::Silent(_) | E::TransferFailed { .. } => Code::WouldBreak,
+            E::Unknown => Code::Timeout,
+            E::Stopped | E::Unavailable => Code::NoLeader,
+        };
+        Refusal::new(code, error.to_string())
+    }
+}

@@ -6,7 +6,6 @@ use super::migration::{self, abort_migration, cut_over, start_migration};
 use super::preflight::Preflight;
 use super::refusal::{Code, Refusal};
 use super::{audit, backup, commands, sessions, shards};
-use crate::config::live::Shown;
 use axum::extract::rejection::{JsonRejection, PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::http::{StatusCode, header};
@@ -16,6 +15,7 @@ use axum::{Json, Router};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use storage::SLOTS;
+use talus_base::config::live::Shown;
 use utoipa::{IntoParams, OpenApi, ToSchema};
 
 pub(super) type Backend = State<Arc<dyn AdminBackend>>;
@@ -423,7 +423,7 @@ async fn run(backend: &Arc<dyn AdminBackend>, action: Action) -> Output<Done> {
 
 /// Fills in the address for other nodes, and refuses what is no address.
 fn complete(mut member: NewMember) -> Result<NewMember, Refusal> {
-    use crate::config::address::{RPC_ABOVE, host_and_port, join_host_port};
+    use talus_base::config::address::{RPC_ABOVE, host_and_port, join_host_port};
     let bad = |text: &str| {
         Refusal::new(Code::BadRequest, format!("'{text}' is not HOST:PORT"))
             .help(r#"as in {"resp": "10.0.0.4:6379"}"#)

@@ -10,8 +10,6 @@
 
 use super::gates::{Who, equal};
 use super::refusal::{Code, Refusal};
-use crate::clock::now;
-use crate::config::address::host_and_port;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
@@ -23,6 +21,8 @@ use serde::Serialize;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use talus_base::clock::now;
+use talus_base::config::address::host_and_port;
 use utoipa::ToSchema;
 
 /// Where a session begins and ends.

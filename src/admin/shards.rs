@@ -7,7 +7,7 @@ use utoipa::ToSchema;
 
 use super::routes::{Backend, Input, Output};
 use super::{Code, Done, Refusal};
-pub use crate::server::shards::map::Move;
+pub use talus_server::shards::map::Move;
 
 /// The shards of a cluster, and what is going on with them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

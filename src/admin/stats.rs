@@ -8,12 +8,12 @@
 use super::backend::Reader;
 use super::refusal::Refusal;
 use super::routes::{Backend, Output};
-pub use crate::telemetry::history::{Event, EventKind, Topology};
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::{Extension, Json};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+pub use talus_base::telemetry::history::{Event, EventKind, Topology};
 use utoipa::{IntoParams, ToSchema};
 
 /// The numbers of all members.

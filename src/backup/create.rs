@@ -14,7 +14,7 @@ use storage::Store;
 use super::catalog::{BACKUPS, CHUNK_BYTES, FILES, Manifest, Part, StoredFile, owner_of};
 use super::restore::{digest_of, open};
 use super::{BackupId, Check, Error, Meter, REQUESTS_MAX, Repository, Result, on_disk};
-use crate::clock::wall_clock_ms;
+use talus_base::clock::wall_clock_ms;
 
 /// The state of a replica at one log index, in hard links to its files.
 pub struct Checkpoint {

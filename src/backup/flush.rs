@@ -8,8 +8,7 @@ use proto::log::v1::{Entry, Item};
 
 use super::archive::decode;
 use super::{Archive, Error, REQUESTS_MAX, Result};
-use crate::commands;
-use crate::keyspace::split;
+use talus_replication::keyspace::split;
 
 /// A flush is looked for so long before one that may repeat it, in log time: far more than a write is tried for.
 const RETRIES_MS: u64 = 5 * 60 * 1000;
@@ -79,6 +78,6 @@ impl Flush {
 }
 
 fn flushes(item: &Item) -> bool {
-    let mut rows = item.requests.iter().filter_map(|it| commands::resolve(&it.args).ok());
+    let mut rows = item.requests.iter().filter_map(|it| talus_commands::resolve(&it.args).ok());
     rows.any(|row| ["flushall", "flushdb"].contains(&row.name))
 }

@@ -199,7 +199,7 @@ fn directory(path: &str) -> Opened {
 
 fn bucket(scheme: &str, rest: &str) -> Opened {
     // It fails if that is done already.
-    let _ = Arc::unwrap_or_clone(crate::tls::provider()).install_default();
+    let _ = Arc::unwrap_or_clone(talus_base::tls::provider()).install_default();
     let (bucket, path) = rest.split_once('/').unwrap_or((rest, ""));
     let retry_timeout = Duration::from_secs(60);
     let retry = RetryConfig { max_retries: 4, retry_timeout, ..RetryConfig::default() };

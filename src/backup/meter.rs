@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use crate::clock::now;
+use talus_base::clock::now;
 
 /// How far a transfer has come, and how fast it may go.
 pub struct Meter {

@@ -15,7 +15,7 @@ use raft::ShardId;
 
 use super::archive::{Segment, chain, decode, of_shard, reach};
 use super::{Archive, BackupId, Check, Error, Part, REQUESTS_MAX, Repository, Result, time_text};
-use crate::keyspace::split;
+use talus_replication::keyspace::split;
 
 /// Which state is wanted. By default it is the newest that the location has.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

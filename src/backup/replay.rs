@@ -14,8 +14,8 @@ use storage::{Options, Shared};
 
 use super::plan::{Course, Goal, no_one_index};
 use super::{Meter, Plan, REQUESTS_MAX, Repository, Restored, Result, on_disk};
-use crate::identity::Seed;
-use crate::keyspace::{Home, Keyspace, split};
+use talus_base::identity::Seed;
+use talus_replication::keyspace::{Home, Keyspace, split};
 
 const MEMORY_BYTES: usize = 256 << 20;
 

@@ -19,10 +19,10 @@ use tokio::time::sleep;
 use super::catalog::{BACKUPS, CHUNK_BYTES, FILES, Part, StoredFile, has_each_slot_once};
 use super::replay::{Replay, home_of};
 use super::{BackupId, Error, Meter, Plan, REQUESTS_MAX, Repository, Result, on_disk};
-use crate::commands::DATABASES;
-use crate::config::Disk;
-use crate::identity::Seed;
-use crate::keyspace::level;
+use talus_base::config::Disk;
+use talus_base::identity::Seed;
+use talus_commands::DATABASES;
+use talus_replication::keyspace::level;
 
 /// For a store that is read once; a node takes it on top of its own.
 const DIGEST_MEMORY_BYTES: usize = 16 << 20;

@@ -11,7 +11,7 @@ use utoipa::ToSchema;
 
 use super::archive::of_shard;
 use super::{Backup, Check, Error, Gap, Location, Meter, Schedule, Span, time_text};
-use crate::keyspace::Keyspace;
+use talus_replication::keyspace::Keyspace;
 
 /// An archive that is further behind is worth a warning.
 const LAG_MAX_MS: u64 = 60_000;

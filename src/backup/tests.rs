@@ -11,8 +11,8 @@ use storage::{Options, Shared};
 use super::archive::LOG;
 use super::catalog::{BACKUPS, FILES};
 use super::*;
-use crate::identity::Seed;
-use crate::keyspace::{Home, Keyspace};
+use talus_base::identity::Seed;
+use talus_replication::keyspace::{Home, Keyspace};
 
 /// A keyspace, the log that was applied to it, and its backups.
 struct World {
@@ -206,7 +206,7 @@ async fn a_split_that_was_void_bears_no_child_in_a_replay() {
     world.log.push(Committed {
         index: 2,
         term: 1,
-        command: Some(crate::keyspace::split::entry(7)),
+        command: Some(talus_replication::keyspace::split::entry(7)),
     });
     world.write(&["SET b x"]);
     world.archive(2, 3).await;
@@ -338,7 +338,7 @@ async fn a_restore_does_not_begin_without_room() {
 
 #[tokio::test]
 async fn a_meter_holds_its_rate() {
-    let (meter, begun) = (Meter::new(|| 10_000), crate::clock::now());
+    let (meter, begun) = (Meter::new(|| 10_000), talus_base::clock::now());
     tokio::join!(meter.pass(300), meter.pass(300));
     assert!(begun.elapsed() >= Duration::from_millis(60));
 }

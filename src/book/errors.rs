@@ -3,7 +3,7 @@
 //! A kind is the first word of an error, on which clients switch. A test finds those that the server
 //! sends and this table lacks. The codes of HTTP have their table beside [`Code`].
 
-use crate::admin::Code;
+use talus_admin::Code;
 
 /// One row of the table.
 pub struct Kind {

@@ -5,15 +5,15 @@
 use clap::Arg;
 
 use super::CommandLine;
-use crate::commands::{self, Command, Group};
-use crate::config::settings::SECTIONS;
-use crate::config::{SETTINGS, Setting};
-use crate::server::metric_catalog;
-use crate::telemetry::Family;
+use talus_base::config::settings::SECTIONS;
+use talus_base::config::{SETTINGS, Setting};
+use talus_base::telemetry::Family;
+use talus_commands::{Command, Group};
+use talus_server::metric_catalog;
 
 /// Every command that a client may call, by group.
 pub fn commands() -> String {
-    let rows = commands::all().flat_map(|row| std::iter::once(row).chain(row.subcommands));
+    let rows = talus_commands::all().flat_map(|row| std::iter::once(row).chain(row.subcommands));
     let mut rows = Vec::from_iter(rows.filter(|row| !row.is_internal()));
     rows.sort_by_key(|row| (row.group as u8, row.name));
     rows.chunk_by(|one, next| one.group == next.group)

@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Redirect};
 use axum::routing::get;
 
 use super::{CommandLine, INDEX, STYLE, files};
-use crate::admin::{Code, Refusal};
+use talus_admin::{Code, Refusal};
 
 /// No script, no form, no frame, and nothing from elsewhere. The one image is the empty icon.
 const POLICY: &str = "default-src 'none'; style-src 'self'; img-src data:; base-uri 'none'; \

@@ -9,7 +9,7 @@ use pulldown_cmark::{Event, Tag};
 use super::errors::{OF_THE_CLUSTER, OF_THE_REQUEST};
 use super::*;
 use crate::cli::command;
-use crate::config::settings::SECTIONS;
+use talus_base::config::settings::SECTIONS;
 
 fn files_below(dir: &Path) -> Vec<PathBuf> {
     let paths = read_dir(dir).unwrap().map(|entry| entry.unwrap().path());

@@ -1,12 +1,12 @@
 //! The options by which a command proves itself to a node, and the node to it.
 
 use super::client::Client;
-use super::failure::Failure;
-use crate::migrate::Endpoint;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use clap::Args;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use talus_admin::failure::Failure;
+use talus_migrate::Endpoint;
 
 #[derive(Args)]
 pub struct Access {
@@ -54,7 +54,7 @@ impl Access {
 
 /// Has a client believe the CAs in a file.
 pub fn trust(client: &mut Client, file: &Path) -> Result<(), Failure> {
-    let roots = crate::tls::certificates(read(file)?.as_bytes());
+    let roots = talus_base::tls::certificates(read(file)?.as_bytes());
     client.trust(&roots.map_err(|why| Failure::new(format!("{}: {why}", file.display())))?);
     Ok(())
 }

@@ -1,13 +1,13 @@
 //! The verbs of `talus cluster` that change who is a member, who votes and who leads.
 
 use super::client::Client;
-use super::failure::Failure;
-use crate::admin::backend::{Action, ClusterView, MemberView, NewMember};
-use crate::admin::{Code, Refusal};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 use std::collections::HashSet;
 use std::net::ToSocketAddrs;
+use talus_admin::backend::{Action, ClusterView, MemberView, NewMember};
+use talus_admin::failure::Failure;
+use talus_admin::{Code, Refusal};
 use ureq::http::Method;
 
 #[derive(Subcommand)]

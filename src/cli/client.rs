@@ -1,14 +1,14 @@
 //! Asking a running node over HTTP.
 
-use super::failure::Failure;
-use crate::admin::routes::Readiness;
-use crate::admin::{Code, Refusal};
 use rustls::pki_types::CertificateDer;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::io::{self, Read};
 use std::sync::mpsc;
 use std::time::Duration;
+use talus_admin::failure::Failure;
+use talus_admin::routes::Readiness;
+use talus_admin::{Code, Refusal};
 use ureq::http::request::Builder;
 use ureq::http::{HeaderMap, Method, Request, Response};
 use ureq::tls::{Certificate, TlsConfig};
@@ -161,7 +161,7 @@ fn agent(timeout: Duration, roots: &[CertificateDer]) -> Agent {
     let roots = roots.iter().map(|root| Certificate::from_der(root).to_owned());
     let tls = TlsConfig::builder()
         .root_certs(roots.into())
-        .unversioned_rustls_crypto_provider(crate::tls::provider());
+        .unversioned_rustls_crypto_provider(talus_base::tls::provider());
     Agent::config_builder()
         .timeout_global(Some(timeout))
         .timeout_connect(Some(CONNECT_MAX.min(timeout)))

@@ -3,22 +3,22 @@
 use super::access::Access;
 use super::change::{Change, Request, request};
 use super::client::Client;
-use super::failure::Failure;
 use super::say;
 use super::shards::{self, Reshard};
 use super::table::{self, Align};
 use super::verify::Verified;
-use crate::admin::Preflight;
-use crate::admin::backend::{ClusterView, Done, Health};
-use crate::admin::digest::{DigestView, ReplicaDigest, ShardDigests};
-use crate::admin::shards::ShardsView;
-use crate::config::Config;
-use crate::migrate::Endpoint;
 use clap::{Args, Subcommand, ValueEnum};
 use serde::Serialize;
 use serde_json::json;
 use std::process::ExitCode;
 use std::time::Duration;
+use talus_admin::Preflight;
+use talus_admin::backend::{ClusterView, Done, Health};
+use talus_admin::digest::{DigestView, ReplicaDigest, ShardDigests};
+use talus_admin::failure::Failure;
+use talus_admin::shards::ShardsView;
+use talus_base::config::Config;
+use talus_migrate::Endpoint;
 use ureq::http::Method;
 
 // Whom to ask, and how.

@@ -1,12 +1,12 @@
 //! `talus config …`: check and show settings.
 
-use super::failure::Failure;
 use super::flags::Settings;
-use crate::config::live::show;
-use crate::config::reference::{effective, reference};
-use crate::config::{Loaded, Sources};
 use clap::{Args, Subcommand, ValueEnum};
 use std::path::PathBuf;
+use talus_admin::failure::Failure;
+use talus_base::config::live::show;
+use talus_base::config::reference::{effective, reference};
+use talus_base::config::{Loaded, Sources};
 
 #[derive(Subcommand)]
 pub enum Configuration {

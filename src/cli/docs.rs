@@ -1,11 +1,11 @@
 //! `talus docs`: the book, as files.
 
-use super::failure::Failure;
 use super::say;
 use crate::book;
 use clap::Args;
 use std::fs;
 use std::path::PathBuf;
+use talus_admin::failure::Failure;
 
 #[derive(Args)]
 pub struct Docs {

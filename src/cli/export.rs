@@ -2,15 +2,15 @@
 
 use super::client::Download;
 use super::cluster::Remote;
-use super::failure::Failure;
 use super::progress;
-use crate::admin::data::LOG_INDEX;
 use clap::Args;
 use indicatif::HumanBytes;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use talus_admin::data::LOG_INDEX;
+use talus_admin::failure::Failure;
 
 #[derive(Args)]
 pub struct Export {

@@ -1,9 +1,9 @@
 //! The options of `talus serve` and `talus config show` that are settings: read off the table.
 
-use super::failure::Failure;
-use crate::config::{Flag, Loaded, SETTINGS, Setting, Sources};
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use std::path::PathBuf;
+use talus_admin::failure::Failure;
+use talus_base::config::{Flag, Loaded, SETTINGS, Setting, Sources};
 
 /// Settings given as options, and the file with the others.
 #[derive(Args)]

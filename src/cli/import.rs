@@ -10,16 +10,16 @@ use clap::{Args, Subcommand};
 use storage::STRING_BYTES_MAX;
 
 use super::cluster;
-use super::failure::{Failure, data_failure};
 use super::progress::{self, bar};
 use super::say;
-use crate::commands::rdb;
-use crate::config::value::{Bytes, Value};
-use crate::identity::Seed;
-use crate::migrate::scan::{self, Place, Server, Worker};
-use crate::migrate::{
-    self, Connection, DryRun, Endpoint, Local, OnConflict, Remote, Report, Selection, Target,
-    Throttle, about, aof,
+use talus_admin::failure::{Failure, data_failure};
+use talus_base::config::value::{Bytes, Value};
+use talus_base::identity::Seed;
+use talus_commands::rdb;
+use talus_migrate::scan::{self, Place, Server, Worker};
+use talus_migrate::{
+    Connection, DryRun, Endpoint, Local, OnConflict, Remote, Report, Selection, Target, Throttle,
+    about, aof,
 };
 
 pub const SOURCE_HELP: &str = "redis[s]://[[USER]:PASSWORD@]HOST[:PORT], perhaps with ?password-file=FILE, \
@@ -161,8 +161,8 @@ impl Destination {
 }
 
 impl Run {
-    fn open(&self) -> io::Result<migrate::Import<'_>> {
-        Ok(migrate::Import::new(self.destination.open()?, &self.selection, &self.throttle))
+    fn open(&self) -> io::Result<talus_migrate::Import<'_>> {
+        Ok(talus_migrate::Import::new(self.destination.open()?, &self.selection, &self.throttle))
     }
 
     fn rdb(&self, path: &Path) -> io::Result<Report> {
@@ -172,7 +172,7 @@ impl Run {
             read_rdb(
                 path,
                 "checking",
-                migrate::Import::new(Box::new(DryRun), &self.selection, &unlimited),
+                talus_migrate::Import::new(Box::new(DryRun), &self.selection, &unlimited),
             )?;
         }
         read_rdb(path, "reading", self.open()?)
@@ -216,7 +216,7 @@ impl Run {
 fn read_rdb(
     path: &Path,
     doing: &'static str,
-    mut import: migrate::Import<'_>,
+    mut import: talus_migrate::Import<'_>,
 ) -> io::Result<Report> {
     let file = File::open(path)?;
     let mut input =

@@ -8,11 +8,11 @@ use serde_json::{Value, json};
 use ureq::http::Method;
 
 use super::cluster::Remote;
-use super::failure::Failure;
 use super::import::endpoint;
 use super::{progress, say};
-use crate::admin::Done;
-use crate::migrate::{Connection, Cutover, Phase, Source, Status, verify};
+use talus_admin::Done;
+use talus_admin::failure::Failure;
+use talus_migrate::{Connection, Cutover, Phase, Source, Status, verify};
 
 const PATH: &str = "/v1/migration";
 

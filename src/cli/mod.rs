@@ -13,7 +13,6 @@ mod configuration;
 mod docs;
 mod doctor;
 mod export;
-mod failure;
 mod flags;
 mod import;
 mod migrate;
@@ -22,7 +21,6 @@ mod pod;
 mod progress;
 mod serve;
 mod shards;
-pub mod startup;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -31,15 +29,17 @@ mod top;
 mod verify;
 
 use clap::{CommandFactory, Parser, Subcommand};
-pub use failure::{Failure, data_failure};
 use std::fmt::Display;
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
+use talus_admin::failure;
+pub use talus_admin::failure::{Failure, data_failure};
+pub use talus_node::startup;
 
 /// Runs a node with a configuration until it is told to stop; in a copy of its data directory only if
 /// the original is gone.
-pub type Node = fn(crate::config::Live, bool) -> Result<(), Failure>;
+pub type Node = fn(talus_base::config::Live, bool) -> Result<(), Failure>;
 
 /// A Redis-compatible, strongly consistent, durable key-value service
 #[derive(Parser)]

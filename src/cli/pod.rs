@@ -7,14 +7,14 @@ use super::access::trust;
 use super::change::request;
 use super::client::Client;
 use super::cluster::Remote;
-use super::failure::Failure;
 use super::say;
-use crate::admin::{Action, ClusterView, Done};
-use crate::config::address::join_host_port;
 use clap::Args;
 use serde_json::Value;
 use std::path::Path;
 use std::time::Duration;
+use talus_admin::failure::Failure;
+use talus_admin::{Action, ClusterView, Done};
+use talus_base::config::address::join_host_port;
 use ureq::http::Method;
 
 /// Where every pod finds its credentials.

@@ -1,13 +1,13 @@
 //! `talus serve`: run a node.
 
 use super::Node;
-use super::failure::Failure;
 use super::flags::Settings;
-use crate::config::Live;
 use clap::Args;
 use rustix::process::{Signal, getpid, kill_process};
 use std::io::Read;
 use std::time::Duration;
+use talus_admin::failure::Failure;
+use talus_base::config::Live;
 
 #[derive(Args)]
 pub struct Serve {

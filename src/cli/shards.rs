@@ -8,9 +8,9 @@ use ureq::http::Method;
 
 use super::change::Request;
 use super::client::Client;
-use super::failure::Failure;
 use super::table::{self, Align, known, short, size};
-use crate::admin::shards::{Move, ShardView, ShardsView};
+use talus_admin::failure::Failure;
+use talus_admin::shards::{Move, ShardView, ShardsView};
 
 /// Between two looks at what is waited for.
 const PAUSE: Duration = Duration::from_millis(250);

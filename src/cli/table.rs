@@ -1,7 +1,9 @@
 //! The table of `talus cluster status`, and numbers as people read them.
 
-use crate::admin::backend::{ClusterView, Health, MemberView, Role, State};
 use std::io::{IsTerminal, Write};
+use talus_admin::backend::{ClusterView, Health, MemberView, Role, State};
+use talus_base::units::scaled;
+pub use talus_base::units::size;
 
 const COLUMNS: [(&str, Align); 11] = [
     ("NODE", Align::Left),
@@ -160,23 +162,6 @@ fn grouped(number: u64) -> String {
 /// Three digits and a unit: `20.7k`, `1.2M`.
 pub fn short(number: u64) -> String {
     scaled(number as f64, 1000.0, &["", "k", "M", "G", "T"], "")
-}
-
-/// `3 GiB`.
-pub fn size(bytes: u64) -> String {
-    scaled(bytes as f64, 1024.0, &["B", "KiB", "MiB", "GiB", "TiB"], " ")
-}
-
-fn scaled(mut number: f64, step: f64, units: &[&str], space: &str) -> String {
-    let mut unit = 0;
-    while number >= step && unit + 1 < units.len() {
-        number /= step;
-        unit += 1;
-    }
-    let digits = usize::from(unit > 0 && number < 99.95);
-    let text = format!("{number:.digits$}");
-    let text = text.strip_suffix(".0").unwrap_or(&text);
-    format!("{text}{space}{}", units[unit])
 }
 
 /// `0.4 ms`, `2.1 ms`, `1.3 s`.

@@ -2,14 +2,14 @@
 
 use super::client::Client;
 use super::*;
-use crate::admin::backend::{ClusterView, Done, Role, State};
-use crate::admin::tests::{Fake, facts, limits};
-use crate::admin::{Action, ClusterFacts, Code, Refusal, serve as serve_http};
-use crate::cli::startup::Started;
-use crate::config::Memory;
+use crate::fake_backend::{Fake, facts, limits};
 use clap::CommandFactory;
 use std::sync::Arc;
 use std::time::Duration;
+use talus_admin::backend::{ClusterView, Done, Role, State};
+use talus_admin::{Action, ClusterFacts, Code, Refusal, serve as serve_http};
+use talus_base::config::Memory;
+use talus_node::startup::Started;
 use ureq::http::Method;
 
 fn parse(line: &str) -> Result<Verb, String> {

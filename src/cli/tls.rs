@@ -1,14 +1,14 @@
 //! `talus tls init`: a private CA, and what each node and its clients need.
 
-use super::failure::Failure;
 use super::say;
-use crate::config::address::host_and_port;
-use crate::tls::{Authority, Holder, Issued};
 use clap::{Args, Subcommand, value_parser};
 use std::fs::{self, File};
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use talus_admin::failure::Failure;
+use talus_base::config::address::host_and_port;
+use talus_base::tls::{Authority, Holder, Issued};
 
 #[derive(Subcommand)]
 pub enum Tls {

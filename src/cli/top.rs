@@ -1,14 +1,14 @@
 //! `talus top`: how busy the members are, how fast, and with which keys, drawn again and again.
 
 use super::cluster::Remote;
-use super::failure::Failure;
 use super::table::{self, Align, known, short, size, time};
-use crate::admin::backend::{ClusterView, Load, MemberView};
-use crate::admin::stats::{HotKey, Latency, NodeStats, Stats};
 use clap::Args;
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::time::Duration;
+use talus_admin::backend::{ClusterView, Load, MemberView};
+use talus_admin::failure::Failure;
+use talus_admin::stats::{HotKey, Latency, NodeStats, Stats};
 use ureq::http::Method;
 
 const COLUMNS: [(&str, Align); 13] = [
@@ -147,9 +147,9 @@ fn row(member: &MemberView, before: Option<Load>, stats: Option<&NodeStats>) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::backend::State;
-    use crate::admin::stats::Times;
-    use crate::admin::tests::facts;
+    use crate::fake_backend::facts;
+    use talus_admin::backend::State;
+    use talus_admin::stats::Times;
 
     #[test]
     fn rates_go_by_the_clock_of_each_node_and_hot_keys_are_added_up() {

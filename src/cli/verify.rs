@@ -1,12 +1,12 @@
 //! `talus cluster verify`: all slots, a range at a time, so that no request takes as long as all data.
 
 use super::client::Client;
-use super::failure::Failure;
-use crate::admin::DigestView;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 use storage::SLOTS;
+use talus_admin::DigestView;
+use talus_admin::failure::Failure;
 use ureq::http::Method;
 
 /// Slots in one request.

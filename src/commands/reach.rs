@@ -121,7 +121,7 @@ impl Merge {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::{by_id, names};
+    use crate::{by_id, names};
 
     #[test]
     fn a_sole_slot_is_all_that_a_request_concerns() {

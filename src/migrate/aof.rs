@@ -12,7 +12,7 @@ use storage::STRING_BYTES_MAX;
 
 use super::commands::{Commands, unknown};
 use super::{Local, Tally, Target, about, invalid};
-use crate::commands::rdb::{self, Record};
+use talus_commands::rdb::{self, Record};
 
 /// Of a command or a transaction: Redis's `client-query-buffer-limit`.
 const UNIT_BYTES_MAX: usize = 1 << 30;

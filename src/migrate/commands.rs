@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use resp::{Decoder, Limits, Request, number};
 
 use super::invalid;
-use crate::commands::{self, DATABASES};
+use talus_commands::DATABASES;
 
 /// What is applied together: one command, or a transaction.
 #[derive(Debug, Default, PartialEq)]
@@ -103,7 +103,7 @@ impl Commands {
                 let sets = as_sets(&request).ok_or("MSETEX is damaged")?;
                 self.unit.requests.extend(sets.into_iter().map(|set| (self.db, set)));
             }
-            _ if commands::find(&request).is_err() => self.unit.unknown.push(shown(&request)),
+            _ if talus_commands::find(&request).is_err() => self.unit.unknown.push(shown(&request)),
             name => {
                 match name {
                     b"xadd" | b"xtrim" => remove_limit(&mut request),

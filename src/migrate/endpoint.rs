@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use url::Url;
 use utoipa::ToSchema;
 
-use crate::config::address::join_host_port;
-use crate::tls::{certificates, provider};
+use talus_base::config::address::join_host_port;
+use talus_base::tls::{certificates, provider};
 
 /// A server that speaks Redis's protocol.
 // It is not `Debug`, and is displayed without its secrets.

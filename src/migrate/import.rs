@@ -7,9 +7,9 @@ use parking_lot::Mutex;
 use storage::Millis;
 
 use super::{Tally, invalid};
-use crate::clock;
-use crate::commands::DATABASES;
-use crate::commands::rdb::{Part, Record};
+use talus_base::clock;
+use talus_commands::DATABASES;
+use talus_commands::rdb::{Part, Record};
 
 /// Where records go.
 pub trait Target: Send {

@@ -12,9 +12,9 @@ use storage::{Options, PREFETCHED_MAX, Shared, Store, Txn};
 use super::requests::{self, BATCH_WEIGHT, InPlace};
 use super::server::Server;
 use super::{Tally, Target, invalid};
-use crate::clock::wall_clock_ms;
-use crate::commands::rdb::Record;
-use crate::commands::{self, DATABASES, Error, feature_level};
+use talus_base::clock::wall_clock_ms;
+use talus_commands::rdb::Record;
+use talus_commands::{DATABASES, Error, feature_level};
 
 /// The log index that all in it has as its version.
 const INDEX: u64 = 1;
@@ -86,7 +86,7 @@ impl Local {
                 spent += run(&mut txn, db, &request)?;
                 if batch.len().is_multiple_of(PREFETCHED_MAX) {
                     let next = batch.as_slice().iter().take(PREFETCHED_MAX);
-                    txn.view().prefetch(next.filter_map(|(_, it)| commands::likely_key(it)));
+                    txn.view().prefetch(next.filter_map(|(_, it)| talus_commands::likely_key(it)));
                 }
             }
             self.store.commit(txn, raft::detached_record(INDEX)).map_err(io::Error::other)?;
@@ -98,7 +98,7 @@ impl Local {
 
     fn answer(&mut self, request: &[Bytes]) -> io::Result<Reply> {
         let mut view = self.store.view(self.db, wall_clock_ms());
-        let reply = match commands::read_in_transaction(&mut view, request, 0) {
+        let reply = match talus_commands::read_in_transaction(&mut view, request, 0) {
             Ok(reply) => reply,
             Err(Error::Reply(error)) => return Ok(error.into()),
             Err(error) => return Err(failure(request, error)),
@@ -116,7 +116,7 @@ impl Local {
 fn run(txn: &mut Txn<'_>, db: u32, request: &[Bytes]) -> io::Result<u64> {
     txn.select(db);
     txn.steps().grant(STEPS_MAX);
-    match commands::run(txn, request) {
+    match talus_commands::run(txn, request) {
         Ok(Reply::Error(error)) => Err(failure(request, error.into())),
         Ok(_) => Ok(STEPS_MAX - txn.steps().budget()),
         Err(error) => Err(failure(request, error)),

@@ -8,7 +8,7 @@ use storage::View;
 use utoipa::ToSchema;
 
 use super::{Endpoint, Tally};
-use crate::commands::follow;
+use talus_commands::follow;
 
 /// Whom a migration follows.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -32,15 +32,19 @@ pub struct Progress {
     pub step: u64,
     /// That of the source's history, once the data is a whole copy of some point in it.
     pub replication_id: Option<String>,
-    /// That point, and the database that is selected there.
+    /// The replication offset of that point.
     pub offset: u64,
+    /// The database selected at that offset.
     pub db: u32,
-    /// How often all data began to be copied, and how many keys have come since the last time.
+    /// How many full synchronizations have started.
     pub copies: u64,
+    /// Keys received since the last one started.
     pub keys: u64,
+    /// Data that could not be imported.
     pub left_out: Tally,
-    /// Why it does not go on, and whether that is for good.
+    /// Why the migration is not making progress.
     pub problem: Option<String>,
+    /// Whether the problem is permanent.
     pub has_stopped: bool,
 }
 

@@ -16,7 +16,7 @@ use storage::slot_of;
 use super::requests::{self, BATCH_WEIGHT};
 use super::server::{Server, array, strange};
 use super::{Connection, OnConflict, Tally, Target, about};
-use crate::commands::rdb::{Key, Part, Record};
+use talus_commands::rdb::{Key, Part, Record};
 
 /// How long a value that is not whole outlives its last part.
 const UNFINISHED_MS: u64 = 10 * 60 * 1000;

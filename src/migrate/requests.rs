@@ -4,7 +4,7 @@ use bytes::Bytes;
 use resp::{Request, number};
 use storage::{StreamFacts, StreamId};
 
-use crate::commands::rdb::{ELEMENT_WEIGHT, Key, Part, Record};
+use talus_commands::rdb::{ELEMENT_WEIGHT, Key, Part, Record};
 
 /// A batch ends when it has this weight.
 pub const BATCH_WEIGHT: usize = 512 << 10;

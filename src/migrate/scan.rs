@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 pub use super::server::Server;
 use super::values::Values;
 use super::{Import, Report, Selection, Tally};
-use crate::commands::rdb::Record;
+use talus_commands::rdb::Record;
 
 /// So many keys are a worker's share of a round.
 const SHARE: usize = 512;

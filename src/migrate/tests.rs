@@ -13,9 +13,9 @@ use storage::{Options, Shared, Store};
 use super::commands::Commands;
 use super::server::Server;
 use super::*;
-use crate::commands::follow::Follow;
-use crate::commands::rdb::{self, PART_WEIGHT, Part, Record};
-use crate::commands::{Error, attempt, feature_level, run};
+use talus_commands::follow::Follow;
+use talus_commands::rdb::{self, PART_WEIGHT, Part, Record};
+use talus_commands::{Error, attempt, feature_level, run};
 
 const STRING_BYTES_MAX: u64 = 4 << 20;
 

@@ -10,8 +10,8 @@ use resp::{Reply, Request, number};
 use storage::{StreamFacts, StreamId};
 
 use super::server::{self, Server, array, bytes, field, page, strange, strings, unsigned};
-use crate::clock::wall_clock_ms;
-use crate::commands::rdb::{Key, PART_WEIGHT, Part, Record, document_payload};
+use talus_base::clock::wall_clock_ms;
+use talus_commands::rdb::{Key, PART_WEIGHT, Part, Record, document_payload};
 
 /// So many keys are asked for at once, and so many elements of each.
 const KEYS_AT_ONCE: usize = 64;

@@ -15,7 +15,7 @@ use xxhash_rust::xxh3::Xxh3;
 use super::Tally;
 use super::server::Server;
 use super::values::Values;
-use crate::commands::rdb::{Key, Part, Record};
+use talus_commands::rdb::{Key, Part, Record};
 
 /// So many keys are compared at once.
 const KEYS_AT_ONCE: usize = 1000;

@@ -14,14 +14,14 @@ use resp::Reply;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::backend::stay;
-use crate::admin::migration::Order;
-use crate::admin::{Code, Done, Refusal};
-use crate::commands::MIGRATION_LEVEL;
-use crate::commands::follow::{Follow, OUTDATED};
-use crate::migrate::source::{self, State};
-use crate::migrate::{Cutover, Endpoint, Phase, Progress, Source, Status, follow};
-use crate::server::{Replica, Server};
+use crate::api::backend::stay;
+use talus_admin::migration::Order;
+use talus_admin::{Code, Done, Refusal};
+use talus_commands::MIGRATION_LEVEL;
+use talus_commands::follow::{Follow, OUTDATED};
+use talus_migrate::source::{self, State};
+use talus_migrate::{Cutover, Endpoint, Phase, Progress, Source, Status, follow};
+use talus_server::{Replica, Server};
 
 /// Between two looks at whether this node is to follow, and between two tries.
 const PERIOD: Duration = Duration::from_millis(200);
@@ -56,7 +56,7 @@ pub(super) async fn run(server: Arc<Server>) {
 
 fn load(replica: &Replica) -> Option<(Source, Progress)> {
     let loaded = Progress::load(&replica.current.load().view(0, 0));
-    loaded.unwrap_or_else(|fault| crate::fault::fatal(&fault))
+    loaded.unwrap_or_else(|fault| talus_base::fault::fatal(&fault))
 }
 
 fn due(replica: &Replica) -> Option<(Source, Progress)> {
@@ -77,7 +77,7 @@ async fn follow_while_due(
     let mut ended = beside(move || {
         let propose = |request| match weak.upgrade() {
             Some(replica) => futures::executor::block_on(replica.carry_out(request)),
-            None => crate::router::uncertain().into(),
+            None => talus_replication::router::uncertain().into(),
         };
         let node = follow::Node {
             propose: &propose,

@@ -1,6 +1,5 @@
 //! Hashes whose fields expire, against a model: small and large ones, while keys are copied, renamed and
 //! swept; and the same log in other batches.
-#![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;

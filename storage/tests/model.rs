@@ -1,19 +1,17 @@
 //! Random operations against a model in memory, with drains, restarts, rollbacks and crashes in
 //! between; and one log applied to several stores in different batchings.
 
-mod model {
-    pub mod log;
-    pub mod state;
-}
+mod log;
+mod state;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::Path;
 use std::sync::Arc;
 
+use self::log::{Entry, Op, entries};
+use self::state::{Model, Value};
 use bytes::Bytes;
-use model::log::{Entry, Op, entries};
-use model::state::{Model, Value};
 use proptest::prelude::*;
 use storage::{Options, Shared, Store, Txn};
 

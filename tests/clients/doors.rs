@@ -17,8 +17,8 @@ use redis::cluster::ClusterClient;
 use redis::sentinel::Sentinel;
 use redis::{Client, Cmd, ConnectionLike, RedisResult};
 
+use super::{JavaScript, Language, Python, Script, has_libraries};
 use crate::processes::{Cluster, free_port};
-use crate::{JavaScript, Language, Python, Script, has_libraries};
 
 /// Between two steps, and between two attempts.
 const PAUSE: Duration = Duration::from_millis(20);

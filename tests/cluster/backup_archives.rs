@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 use talus::backup::time_text;
 use talus::clock::wall_clock_ms;
 
-use crate::backup::{Backups, eventually, fill, metric, state, warns};
-use crate::backup_shards::start;
+use super::backup::{Backups, eventually, fill, metric, state, warns};
+use super::backup_shards::start;
+use super::shards::{QUARTERS, await_steady, await_votes};
 use crate::processes::{Cluster, Node};
-use crate::shards::{QUARTERS, await_steady, await_votes};
 
 /// Waits until all that the running nodes have applied is archived.
 fn await_archives(cluster: &Cluster) {

@@ -1,9 +1,9 @@
 //! Backups of clusters with shards, and the clusters that are founded with them.
 
-use crate::backup::{Backups, eventually, fill};
+use super::backup::{Backups, eventually, fill};
+use super::shards::{QUARTERS, await_steady, await_votes, play, replicas_in};
 use crate::load::{Load, assert_found};
 use crate::processes::{Cluster, Node, flat};
-use crate::shards::{QUARTERS, await_steady, await_votes, play, replicas_in};
 
 pub fn start(backups: &Backups, nodes: usize, settings: &[&str]) -> Cluster {
     let settings = settings.iter().flat_map(|it| ["--set", it]);

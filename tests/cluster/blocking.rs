@@ -81,9 +81,9 @@ fn waiters_write_nothing_while_they_wait_and_do_not_count_as_idle() {
     });
     let mut workers = [(); 3].map(|()| worker(&cluster, 0));
     let applied = || node.get("/v1/cluster")["members"][0]["applied"].clone();
-    crate::settle();
+    super::settle();
     let before = applied();
-    crate::settle();
+    super::settle();
     assert_eq!(applied(), before);
     assert_served_in_order(node, &mut workers);
 }

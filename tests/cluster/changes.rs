@@ -7,10 +7,10 @@ use std::time::Duration;
 use resp::client::Client;
 use serde_json::{Value, json};
 
+use super::redis_server::items;
+use super::sources::until;
 use crate::load::Counting;
 use crate::processes::{Cluster, Node, flat, url_at};
-use crate::redis_server::items;
-use crate::sources::until;
 
 /// A client that asks for the changes after those that it has got.
 struct Watcher {

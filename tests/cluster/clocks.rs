@@ -50,7 +50,7 @@ fn a_leader_with_a_wrong_clock_keeps_the_time_of_the_others() {
     shift(TEN_YEARS_NS);
     assert_time_is_right(&cluster);
     cluster.wait_for("it to say so", |c| c.nodes[2].log().contains("clock"));
-    let trouble = |c: &Cluster| crate::telemetry::events(&c.nodes[0], "trouble", c.id(2));
+    let trouble = |c: &Cluster| super::telemetry::events(&c.nodes[0], "trouble", c.id(2));
     cluster.wait_for("the others to hear of it", |c| !trouble(c).is_empty());
     cluster.nodes[2].kill();
     cluster.nodes[2].restart();

@@ -10,11 +10,11 @@ use serde_json::{Value, json};
 use talus::config::address::HTTP_ABOVE;
 use ureq::http::{Request, Response};
 
+use super::redis_server::{Flavor, RedisServer};
+use super::shards::{await_steady, await_votes};
+use super::shards_faults::fill_with;
 use crate::missing;
 use crate::processes::{Cluster, Node, free_port, url_at};
-use crate::redis_server::{Flavor, RedisServer};
-use crate::shards::{await_steady, await_votes};
-use crate::shards_faults::fill_with;
 
 /// Somebody who sends the same headers with every request.
 #[derive(Clone)]

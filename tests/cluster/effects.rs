@@ -12,9 +12,9 @@ use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 use talus::clock::wall_clock_ms;
 use talus::commands::{Command, Group, by_id, find, names};
 
-use crate::export::export;
+use super::export::export;
+use super::redis_server::{Flavor, RedisServer};
 use crate::processes::{Cluster, Node};
-use crate::redis_server::{Flavor, RedisServer};
 use crate::requests::{Times, requests};
 
 type Request = Vec<Bytes>;

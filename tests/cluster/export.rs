@@ -7,9 +7,9 @@ use std::process::{Command, Output};
 
 use serde_json::{Value, json};
 
+use super::redis_server::{Flavor, RedisServer};
+use super::shards::with_a_bystander;
 use crate::processes::{Cluster, Node, url_at};
-use crate::redis_server::{Flavor, RedisServer};
-use crate::shards::with_a_bystander;
 
 fn try_export(node: &Node, args: &[&str], file: &Path) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_talus"));

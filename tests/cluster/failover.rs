@@ -4,9 +4,9 @@ use std::time::{Duration, Instant};
 
 use resp::Reply;
 
+use super::settle;
 use crate::load::{Load, assert_found};
 use crate::processes::Cluster;
-use crate::settle;
 
 const KILLS: usize = 5;
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 use resp::Reply;
 use serde_json::Value;
 
+use super::sources::{Source, assert_same, expect, redis, run, until, valkey};
 use crate::processes::{Cluster, Node, free_port};
-use crate::sources::{Source, assert_same, expect, redis, run, until, valkey};
 
 fn status(node: &Node) -> Value {
     let answer = ureq::get(crate::processes::url_at(node.port, "/v1/migration")).call();

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use resp::Reply;
 
+use super::quorum::readiness;
 use crate::processes::{Cluster, Node};
-use crate::quorum::readiness;
 
 const GONE: &str = "--original-is-gone";
 

@@ -3,8 +3,8 @@
 use std::io::Write;
 use std::process::{Command, Stdio};
 
+use super::sources::{Source, assert_same, expect, redis, run, until, valkey};
 use crate::processes::{Cluster, Node};
-use crate::sources::{Source, assert_same, expect, redis, run, until, valkey};
 
 /// A source with data, and its snapshot.
 fn saved(program: &std::path::Path) -> (Source, String) {

@@ -4,9 +4,9 @@ use std::time::{Duration, Instant};
 
 use resp::Reply;
 
+use super::settle;
 use crate::load::{Counting, Load, assert_found};
 use crate::processes::{Cluster, cli_at, free_port};
-use crate::settle;
 
 /// A change that must succeed, asked of the first node, whoever leads.
 fn done(cluster: &Cluster, args: &[&str]) {

@@ -5,8 +5,8 @@ use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
+use super::telemetry::repeat;
 use crate::processes::{Cluster, Tool, free_port, url_at};
-use crate::telemetry::repeat;
 
 struct Prometheus {
     address: String,

@@ -2,8 +2,8 @@
 
 use resp::Reply;
 
+use super::shards::{await_steady, replicas_in, with_a_bystander};
 use crate::processes::{Cluster, Node};
-use crate::shards::{await_steady, replicas_in, with_a_bystander};
 
 fn is_given_up(node: &Node) -> bool {
     matches!(node.ask(&["GET", "k"]), Reply::Error(it) if it.to_string().contains("was given up"))

@@ -4,11 +4,11 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use crate::export::{export, fill, fill_streams_and_functions};
+use super::export::{export, fill, fill_streams_and_functions};
+use super::redis_server::{Flavor, RedisServer};
+use super::sources::{expect, until};
 use crate::load::Counting;
 use crate::processes::{Cluster, Node};
-use crate::redis_server::{Flavor, RedisServer};
-use crate::sources::{expect, until};
 
 #[test]
 fn replicas_stay_in_step_over_failovers_without_a_second_full_sync() {

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use resp::Reply;
 use resp::client::Client;
 
+use super::sources::{Source, redis, until, valkey};
 use crate::processes::{Node, flat};
-use crate::sources::{Source, redis, until, valkey};
 
 /// Which of the two.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

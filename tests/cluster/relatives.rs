@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
+use super::sources::{Source, assert_same, expect};
 use crate::processes::Cluster;
-use crate::sources::{Source, assert_same, expect};
 
 fn programs(variable: &str) -> Vec<PathBuf> {
     std::env::var(variable).unwrap().split_whitespace().map(PathBuf::from).collect()

@@ -3,8 +3,8 @@
 use resp::client::Client;
 use resp::{Protocol, Reply};
 
+use super::reads::{assert_refused, at_level, say, text};
 use crate::processes::{Cluster, Node};
-use crate::reads::{assert_refused, at_level, say, text};
 
 /// Numbers and requests: a single write, a transaction and a script, which add 111 together.
 const WRITES: [(u64, &[&str]); 3] = [

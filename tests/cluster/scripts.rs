@@ -2,9 +2,9 @@
 
 use resp::Reply;
 
+use super::pubsub::{CHANNEL, hear, subscribe};
+use super::sync::{OPTIONS, fill};
 use crate::processes::{Cluster, Node};
-use crate::pubsub::{CHANNEL, hear, subscribe};
-use crate::sync::{OPTIONS, fill};
 
 /// Stores all that might differ between processes.
 const BODY: &str = "

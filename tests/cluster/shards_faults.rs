@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 
 use resp::Reply;
 
+use super::shards::{QUARTERS, await_steady, await_votes, play, replicas_in, with_a_bystander};
+use super::verify::{KEY, with_one_spoiled};
 use crate::load::{Load, assert_found};
 use crate::processes::{Cluster, Node, flat};
-use crate::shards::{QUARTERS, await_steady, await_votes, play, replicas_in, with_a_bystander};
-use crate::verify::{KEY, with_one_spoiled};
 
 /// A snapshot of a shard that is [filled](fill) takes [`SNAPSHOT_MIN`] at least.
 const SLOW: [&str; 2] = ["--set", "raft.snapshot_bytes_per_s=1mb"];

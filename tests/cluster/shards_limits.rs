@@ -1,8 +1,8 @@
 //! Limits of size, work and rate mean with shards what they did without.
 
+use super::shards::{await_steady, await_votes, play, replicas_in, with_a_bystander};
+use super::shards_faults::fill_with;
 use crate::processes::{Cluster, Node, flat};
-use crate::shards::{await_steady, await_votes, play, replicas_in, with_a_bystander};
-use crate::shards_faults::fill_with;
 
 /// Sets so many keys whose names begin alike.
 fn set_many(node: &Node, prefix: &str, count: usize) {

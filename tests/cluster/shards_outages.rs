@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use resp::{Protocol, Reply};
 
+use super::shards::{await_steady, await_votes, play};
+use super::shards_faults::{await_shard_leader, begin_move, of_shard, warnings, with_a_spare};
 use crate::processes::{Cluster, Node, flat, free_port};
-use crate::shards::{await_steady, await_votes, play};
-use crate::shards_faults::{await_shard_leader, begin_move, of_shard, warnings, with_a_spare};
 
 /// The third node has the shard of `c` beside a parent that has missed the split. The first and the fourth are down.
 fn with_a_stalled_parent() -> Cluster {

@@ -4,9 +4,9 @@ use std::time::Instant;
 
 use serde_json::json;
 
+use super::shards::{await_steady, await_votes, replicas_in, with_a_bystander};
+use super::shards_faults::{begin_move, fill_with, of_shard, warnings, with_a_spare};
 use crate::processes::{Cluster, Node};
-use crate::shards::{await_steady, await_votes, replicas_in, with_a_bystander};
-use crate::shards_faults::{begin_move, fill_with, of_shard, warnings, with_a_spare};
 
 /// The shard from slot 0 is on its way to the second node, and would take minutes.
 fn amid_a_long_move() -> Cluster {

@@ -7,9 +7,9 @@ use resp::Reply;
 use resp::client::Client;
 use talus::threads::MANY_CLIENTS;
 
+use super::shards::{QUARTERS, await_steady};
+use super::shards_faults::of_shard;
 use crate::processes::Cluster;
-use crate::shards::{QUARTERS, await_steady};
-use crate::shards_faults::of_shard;
 
 #[test]
 fn a_pipeline_over_all_shards_takes_one_sync_on_either_thread() {

@@ -12,9 +12,9 @@ use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use talus::clock::unix_seconds;
 use talus::config::address::HTTP_ABOVE;
 
+use super::strangers::{assert_turned_away, says, until};
 use crate::missing::skip;
 use crate::processes::{Node, free_port};
-use crate::strangers::{assert_turned_away, says, until};
 
 /// What a program says, on both of its outputs.
 fn output(command: &mut Command) -> String {

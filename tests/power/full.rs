@@ -7,7 +7,7 @@ use jepsen::cluster::disk::{Store, cut_power};
 use resp::Reply;
 use rustix::fs::{FallocateFlags, fallocate};
 
-use crate::Machines;
+use super::Machines;
 use crate::load::{Tally, assert_found};
 use crate::processes::{Node, url_at};
 
@@ -330,7 +330,7 @@ fn with_shards(nodes: usize) -> Option<Machines> {
         "--set=storage.disk_free_min=1mb",
         "--set=shards.move_bytes_per_s=10mb",
     ];
-    let machines = Machines::with(nodes, MEGABYTES, &[crate::SETTINGS, &more].concat())?;
+    let machines = Machines::with(nodes, MEGABYTES, &[super::SETTINGS, &more].concat())?;
     machines.cluster.nodes[0].expect(&["split", "--shards", "2"], 0, &[]);
     Some(machines)
 }

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use super::{DISK_MEGABYTES, Machines};
 use crate::load::{Load, assert_found};
 use crate::processes::Node;
-use crate::{DISK_MEGABYTES, Machines};
 
 /// These keys are in each quarter of the slots.
 const WRITE: &str = "MSET a 1 b 1 c 1 d 1";

@@ -14,8 +14,8 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::strategy::Union;
-use talus::commands::introspection::syntax::{Argument, Kind, parse};
-use talus::commands::{Command, Group};
+use talus_commands::introspection::syntax::{Argument, Kind, parse};
+use talus_commands::{Command, Group};
 
 /// How often a row is drawn, where its kind does not say it.
 const WEIGHTS: &[(&str, u32)] = &[

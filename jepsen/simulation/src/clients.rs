@@ -197,7 +197,7 @@ fn numbers(reply: Reply) -> Result<Vec<u64>, String> {
 
 fn get(view: &View<'_>, key: &str) -> Option<String> {
     let request = [Bytes::from_static(b"GET"), Bytes::copy_from_slice(key.as_bytes())];
-    match talus::commands::read(view, &request, 0) {
+    match talus_commands::read(view, &request, 0) {
         Ok(Reply::Bulk(value)) => Some(String::from_utf8_lossy(&value).into_owned()),
         Ok(Reply::Null) => None,
         other => panic!("GET {key} answers {other:?}"),

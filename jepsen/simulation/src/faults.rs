@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use raft::{Consensus, NodeId};
 use rand::RngExt;
 use rand::seq::{IndexedRandom, IteratorRandom};
-use talus::keyspace::Keyspace;
+use talus_replication::keyspace::Keyspace;
 
 use crate::journal::note;
 use crate::network::Latency;

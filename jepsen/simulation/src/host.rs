@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft::{NodeId, ShardId};
-use talus::identity::{Listed, Roster};
-use talus::node::rules;
-use talus::server::shards::map::Map;
+use talus_base::identity::{Listed, Roster};
+use talus_node::rules;
+use talus_server::shards::map::Map;
 use tokio::time::timeout;
 
 use crate::parts::{Parts, Replica};

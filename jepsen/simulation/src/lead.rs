@@ -12,11 +12,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft::{NodeId, ShardId, member_id};
 use resp::Reply;
-use talus::commands::feature_level;
-use talus::keyspace::{level, shard, split, users};
-use talus::node::rules::{self, Change};
-use talus::server::shards::Jobs;
-use talus::server::shards::map::{Map, Row};
+use talus_commands::feature_level;
+use talus_node::rules::{self, Change};
+use talus_replication::keyspace::{level, shard, split, users};
+use talus_server::shards::Jobs;
+use talus_server::shards::map::{Map, Row};
 
 use crate::host::PERIOD;
 use crate::journal::note;

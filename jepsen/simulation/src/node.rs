@@ -15,8 +15,8 @@ use raft::log::WalOptions;
 use raft::{NodeId, OnFault, Options, ShardId, Starts};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use talus::server::shards::map::Plan;
-use talus::telemetry::Metrics;
+use talus_base::telemetry::Metrics;
+use talus_server::shards::map::Plan;
 
 use crate::disk::{MemoryDisk, Power};
 use crate::journal::note;
@@ -135,7 +135,7 @@ impl Node {
             slow_us: Arc::clone(&self.slow_us),
             on_fault: self.on_fault(&has_failed),
             runtime: machine.handle(),
-            telemetry: Arc::new(Metrics::new(talus::commands::names())),
+            telemetry: Arc::new(Metrics::new(talus_commands::names())),
         };
         let (slot, failed) = (Arc::clone(&parts), Arc::clone(&has_failed));
         let is_failing = Arc::clone(&self.is_failing);

@@ -28,16 +28,16 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use resp::{Reply, ReplyError};
 use storage::Shared;
-use talus::clock::{LogClock, wall_clock_ms};
-use talus::identity::Roster;
-use talus::keyspace::{Current, Home, Keyspace, placement};
-use talus::router::{
+use talus_base::clock::{LogClock, wall_clock_ms};
+use talus_base::identity::Roster;
+use talus_base::telemetry::Metrics;
+use talus_replication::keyspace::{Current, Home, Keyspace, placement};
+use talus_replication::router::{
     Awaited, ForwardStream, Packer, PackerLimits, Router, RouterContext, RouterLimits,
     serve_forward,
 };
-use talus::server::shards::map::Map;
-use talus::telemetry::Metrics;
-use talus::threads::Threads;
+use talus_replication::threads::Threads;
+use talus_server::shards::map::Map;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio_stream::StreamExt;
@@ -376,8 +376,8 @@ type Answer<T> = Result<Response<T>, Status>;
 #[tonic::async_trait]
 impl Cluster for Forwarding {
     type ForwardStream = ForwardStream;
-    type MonitorStream = talus::server::MonitorStream;
-    type ChangesStream = talus::server::shards::ChangesStream;
+    type MonitorStream = talus_server::MonitorStream;
+    type ChangesStream = talus_server::shards::ChangesStream;
 
     async fn forward(
         &self,

@@ -15,7 +15,7 @@ use raft::{NodeId, ShardId, node_of};
 use rand::RngExt;
 use rand::seq::{IndexedRandom, IteratorRandom, SliceRandom};
 use storage::SLOTS;
-use talus::server::shards::map::{Map, Move, Plan};
+use talus_server::shards::map::{Map, Move, Plan};
 
 use crate::faults::{Fault, heal, join, restart};
 use crate::journal::note;

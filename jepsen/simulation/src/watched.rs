@@ -7,7 +7,7 @@ use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use raft::log::{ShardLog, ShardLogReader};
 use raft::types::{Entry, LogId, Types, Vote};
 use raft::{Flushed, LogStore, NodeId};
-use talus::keyspace::Keyspace;
+use talus_replication::keyspace::Keyspace;
 
 use crate::laws::SharedLaws;
 

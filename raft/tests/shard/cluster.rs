@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::support::{CLUSTER, Disk, TestNode, eventually, leader, three};
+use super::support::{CLUSTER, Disk, TestNode, eventually, leader, three};
 use bytes::Bytes;
 use futures::future::join_all;
 use raft::{Options, ReadError, WriteError};

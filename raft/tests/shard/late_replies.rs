@@ -5,7 +5,7 @@ use std::time::Duration;
 use raft::Options;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::support::{Disk, info, leader};
+use super::support::{Disk, info, leader};
 
 /// Enough for an append and its reply. Where it is not, the test proves less, and passes.
 const PAUSE: Duration = Duration::from_millis(150);

@@ -3,8 +3,8 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use crate::support::proxy::Proxy;
-use crate::support::{Disk, TestNode, eventually, leader, three};
+use super::support::proxy::Proxy;
+use super::support::{Disk, TestNode, eventually, leader, three};
 use bytes::Bytes;
 use raft::{MembershipError, Node, Options, Status};
 

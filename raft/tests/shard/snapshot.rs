@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::support::list::{Shared, State};
-use crate::support::{CLUSTER, Disk, TestNode, eventually, info};
+use super::support::list::{Shared, State};
+use super::support::{CLUSTER, Disk, TestNode, eventually, info};
 use bytes::Bytes;
 use raft::{Options, SnapshotError, founding_record};
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use raft::Options;
 
-use crate::support::{eventually, leader, three};
+use super::support::{eventually, leader, three};
 
 #[tokio::test]
 async fn a_leader_whose_disk_hangs_is_replaced_although_writes_keep_coming() {

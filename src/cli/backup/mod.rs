@@ -12,10 +12,11 @@ use ureq::http::Method;
 
 use super::client::Client;
 use super::cluster::Remote;
-use super::{Failure, progress, say};
-use crate::admin::Done;
-use crate::admin::backup::{BackupView, Interval};
-use crate::backup::{Job, Phase};
+use super::{progress, say};
+use talus_admin::Done;
+use talus_admin::backup::{BackupView, Interval};
+use talus_admin::failure::Failure;
+use talus_backup::{Job, Phase};
 
 /// Between two looks at how far something is.
 const PAUSE: Duration = Duration::from_millis(200);

@@ -7,16 +7,17 @@ use clap::Args;
 use serde::Serialize;
 
 use super::{PAUSE, show};
-use crate::backup::{
+use crate::cli::import::size;
+use crate::cli::progress::bar;
+use crate::cli::say;
+use crate::cli::table::{self, Align};
+use talus_admin::failure::{Failure, data_failure};
+use talus_backup::{
     ARCHIVED_WITHIN, BackupId, Check, Error, Location, Meter, Part, Plan, Repository, Restored,
     Target, time_text,
 };
-use crate::cli::import::size;
-use crate::cli::progress::bar;
-use crate::cli::table::{self, Align};
-use crate::cli::{Failure, data_failure, say};
-use crate::config::files::provide_store_files;
-use crate::identity::Seed;
+use talus_base::config::files::provide_store_files;
+use talus_base::identity::Seed;
 
 // Where backups lie.
 #[derive(Args)]
@@ -306,19 +307,6 @@ impl Listing {
             self.cluster,
             if self.has_shards { by_time } else { "" }
         )
-    }
-}
-
-impl From<Error> for Failure {
-    fn from(error: Error) -> Self {
-        let failure = Failure::new(error.to_string());
-        match error {
-            Error::OutOfReach(_) | Error::Damaged { .. } => failure.help(
-                "`talus backup list` shows what there is; choose by --backup and --to-…. The \
-                 last ten seconds may not be archived yet",
-            ),
-            _ => failure,
-        }
     }
 }
 

@@ -1,8 +1,8 @@
 //! The node's own certificate. Files that it cannot use at all keep it from starting, which `node` finds.
 
 use super::Finding;
-use crate::config::Config;
-use crate::tls::flaws::{self, Flaw};
+use talus_base::config::Config;
+use talus_base::tls::flaws::{self, Flaw};
 
 pub fn examine(config: &Config) -> Vec<Finding> {
     const TOPIC: &str = "certificate";

@@ -1,13 +1,14 @@
 //! The cluster of a node that runs, as that node sees it.
 
 use super::Finding;
-use crate::admin::alerts::{self, judge};
-use crate::admin::backup::BackupView;
+use crate::cli::access;
 use crate::cli::client::Client;
-use crate::cli::{Failure, access};
-use crate::config::Config;
 use std::net::SocketAddr;
 use std::time::Duration;
+use talus_admin::alerts::{self, judge};
+use talus_admin::backup::BackupView;
+use talus_admin::failure::Failure;
+use talus_base::config::Config;
 use ureq::http::Method;
 
 pub fn examine(config: &Config) -> Vec<Finding> {

@@ -2,13 +2,13 @@
 
 use super::Finding;
 use crate::cli::table::{size, time};
-use crate::config::value::Bytes;
-use crate::config::{Config, Disk};
 use rustix::fs::{Mode, OFlags};
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::Path;
 use std::time::{Duration, Instant};
+use talus_base::config::value::Bytes;
+use talus_base::config::{Config, Disk};
 
 const ELSEWHERE: &str = "talus serve --data-dir DIR, with a directory on a local SSD";
 

@@ -11,34 +11,16 @@ mod cluster;
 mod machine;
 mod node;
 
-use super::failure::Failure;
 use super::flags::Settings;
-use crate::admin::alerts::{Finding, Grade};
-use crate::config::Live;
 use clap::Args;
-use std::fmt;
 use std::process::ExitCode;
+use talus_admin::alerts::Finding;
+use talus_base::config::Live;
 
 #[derive(Args)]
 pub struct Doctor {
     #[command(flatten)]
     settings: Settings,
-}
-
-impl Finding {
-    fn of(topic: &str, failure: Failure) -> Vec<Self> {
-        let finding =
-            |(text, mend)| Self { grade: Grade::Failure, topic: topic.into(), text, mend };
-        failure.into_reasons().into_iter().map(finding).collect()
-    }
-}
-
-impl fmt::Display for Finding {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let grade = ["ok", "warn", "FAIL"][self.grade as usize];
-        writeln!(f, " {grade:<4}  {:<11} {}", self.topic, self.text)?;
-        self.mend.iter().try_for_each(|mend| writeln!(f, "{:19}mend: {mend}", ""))
-    }
 }
 
 impl Doctor {

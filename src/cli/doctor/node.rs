@@ -1,14 +1,14 @@
 //! Whether a node would start: its data directory, its ports, and the members that it is to join.
 
 use super::{Finding, cluster};
-use crate::cli::failure::data_failure;
-use crate::config::{Config, Live};
-use crate::identity::{DataDir, DataError, Identity};
-use crate::members::{Caller, JoinError, ask_members};
-use crate::server::Barred;
-use crate::tls::Tls;
 use std::net::TcpListener;
 use std::path::Path;
+use talus_admin::failure::data_failure;
+use talus_base::config::{Config, Live};
+use talus_base::identity::{DataDir, DataError, Identity};
+use talus_base::members::{Caller, JoinError, ask_members};
+use talus_base::tls::Tls;
+use talus_server::Barred;
 
 /// Of a node that runs, its cluster is examined instead.
 pub fn examine(live: &Live) -> Vec<Finding> {

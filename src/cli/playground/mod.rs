@@ -7,15 +7,15 @@ mod control;
 mod nodes;
 
 use super::client::Client;
-use super::failure::Failure;
-use crate::admin::backend::{ClusterView, Health, Role};
-use crate::config::value::{Seconds, Value};
 use clap::{Args, Subcommand};
 use control::Control;
 use nodes::{Layout, Nodes};
 use rand::RngExt;
 use std::path::PathBuf;
 use std::time::Duration;
+use talus_admin::backend::{ClusterView, Health, Role};
+use talus_admin::failure::Failure;
+use talus_base::config::value::{Seconds, Value};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
 use ureq::http::Method;

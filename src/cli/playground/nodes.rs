@@ -1,12 +1,12 @@
 //! The processes of a playground and their files.
 
-use crate::cli::failure::Failure;
-use crate::config::address::HTTP_ABOVE;
-use crate::config::{SETTINGS, Setting};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
+use talus_admin::failure::Failure;
+use talus_base::config::address::HTTP_ABOVE;
+use talus_base::config::{SETTINGS, Setting};
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -79,7 +79,7 @@ impl Layout {
 
 /// The token the nodes take from the environment they share with the playground.
 pub fn token() -> Option<String> {
-    let name = crate::config::redis::setting("admin.token")?.variable();
+    let name = talus_base::config::redis::setting("admin.token")?.variable();
     std::env::var_os(name)?.into_string().ok()
 }
 

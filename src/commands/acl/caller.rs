@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 use storage::Steps;
 
 use super::{Denial, User};
-use crate::commands::errors::refuse;
-use crate::commands::{Command, Result};
+use crate::errors::refuse;
+use crate::{Command, Result};
 
 /// So many different denials are kept for ACL LOG.
 const DENIALS_MAX: usize = 16;

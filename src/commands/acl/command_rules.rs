@@ -8,12 +8,12 @@ use std::sync::LazyLock;
 use bytes::Bytes;
 
 use super::rule::{RuleError, one_word};
-use crate::commands::{self, Category, Command};
+use crate::{Category, Command};
 
 /// The categories of each row by its id, a bit for each.
 static CATEGORIES: LazyLock<Vec<u64>> = LazyLock::new(|| {
     let bits = |row: &Command| row.categories().map(|category| 1 << category as u32).sum::<u64>();
-    (0..).map_while(commands::by_id).map(bits).collect()
+    (0..).map_while(crate::by_id).map(bits).collect()
 });
 
 #[derive(Debug, Clone, Default)]
@@ -73,7 +73,7 @@ impl CommandRules {
 impl Target {
     fn parse(name: &[u8], level: u32) -> Result<Self, RuleError> {
         let exists = |row: &&Command| !row.is_internal() && row.since_level <= level;
-        let find = |name| commands::lookup_path(name).filter(exists).ok_or(RuleError::UnknownName);
+        let find = |name| crate::lookup_path(name).filter(exists).ok_or(RuleError::UnknownName);
         if let Some(name) = name.strip_prefix(b"@") {
             return category(name).map(Self::Category).ok_or(RuleError::UnknownName);
         }

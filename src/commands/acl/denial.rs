@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use resp::ReplyError;
 
-use crate::commands::errors::refuse;
+use crate::errors::refuse;
 
 /// What a user lacks. Of those of several selectors the greatest is told: it comes from the one that got furthest.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -4,10 +4,10 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError};
 
 use super::command_rules::category;
-use crate::commands::command::{at_least, exactly};
-use crate::commands::errors::refuse;
-use crate::commands::introspection::Help;
-use crate::commands::{self, AdminVerb, Args, Arity, Category, Command, Group, Local, Parse};
+use crate::command::{at_least, exactly};
+use crate::errors::refuse;
+use crate::introspection::Help;
+use crate::{AdminVerb, Args, Arity, Category, Command, Group, Local, Parse};
 
 /// What the server is asked about users.
 #[derive(Debug, Clone, PartialEq)]
@@ -43,7 +43,7 @@ type Parsed = Result<AdminVerb, ReplyError>;
 const N_USERS: &str = "O(N) where N is the number of users";
 const N_RULES: &str = "O(N) where N is the number of rules";
 
-pub(in crate::commands) static TABLE: &[Command] = &[Command::container("acl", SUBCOMMANDS).docs(
+pub(crate) static TABLE: &[Command] = &[Command::container("acl", SUBCOMMANDS).docs(
     "6.0.0",
     "Depends on subcommand.",
     "Manages users and their permissions.",
@@ -195,7 +195,7 @@ impl Local for Cat {
         let Some(wanted) = self.0 else {
             return Ok(Reply::Array(Category::ALL.map(|it| Reply::bulk(it.name())).into()));
         };
-        let rows = commands::all().flat_map(|row| std::iter::once(row).chain(row.subcommands));
+        let rows = crate::all().flat_map(|row| std::iter::once(row).chain(row.subcommands));
         let rows = rows.filter(|row| row.categories().any(|category| category == wanted));
         Ok(Reply::Array(rows.map(|row| Reply::bulk(row.name)).collect()))
     }

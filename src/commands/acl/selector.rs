@@ -6,8 +6,8 @@ use resp::Reply;
 use super::command_rules::CommandRules;
 use super::denial::Denial;
 use super::rule::{Defaults, RuleError, one_word, words};
-use crate::commands::verbs::{AdminVerb, SessionVerb, Topic};
-use crate::commands::{Args, Command, Group, Handler, KeyFlags};
+use crate::verbs::{AdminVerb, SessionVerb, Topic};
+use crate::{Args, Command, Group, Handler, KeyFlags};
 
 /// What may be done with a key, as bits.
 type Access = u8;

@@ -4,7 +4,6 @@ use proptest::prelude::*;
 use proptest::sample::select;
 
 use super::{Defaults, User, file};
-use crate::commands;
 
 fn words(line: &str) -> Vec<Bytes> {
     line.split(' ').map(|word| Bytes::from(word.to_owned())).collect()
@@ -16,7 +15,7 @@ fn user(rules: &str) -> User {
 
 fn may(user: &User, line: &str) -> bool {
     let request = words(line);
-    user.check(commands::resolve(&request).unwrap(), &request).is_ok()
+    user.check(crate::resolve(&request).unwrap(), &request).is_ok()
 }
 
 const RULES: &str = "on off nopass resetpass >a <a reset clearselectors allkeys resetkeys ~ ~a) ~a* %R~* %W~* \

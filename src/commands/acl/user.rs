@@ -7,8 +7,8 @@ use super::credentials::{Credentials, hash, parse_hash};
 use super::denial::Denial;
 use super::rule::{Defaults, RuleError, join_selectors, one_word};
 use super::selector::Selector;
-use crate::commands::verbs::Topic;
-use crate::commands::{Command, Group, lookup};
+use crate::verbs::Topic;
+use crate::{Command, Group, lookup};
 
 /// The user that a new connection has.
 pub const DEFAULT_USER: &[u8] = b"default";

@@ -12,7 +12,7 @@ use resp::ReplyError;
 
 use super::rule::Defaults;
 use super::user::{DEFAULT_USER, User};
-use crate::commands::errors::refuse;
+use crate::errors::refuse;
 
 /// Of the names and rules of all users: every node has them in memory.
 pub(super) const BYTES_MAX: usize = 1 << 20;

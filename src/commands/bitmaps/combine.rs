@@ -6,7 +6,7 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError};
 use storage::{LongString, Txn, View};
 
-use crate::commands::{Args, Parse, Result, Write};
+use crate::{Args, Parse, Result, Write};
 
 /// BITOP AND | OR | XOR | NOT destkey key [key ...]
 pub(super) struct BitOp {

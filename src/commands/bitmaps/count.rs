@@ -7,8 +7,8 @@ use resp::{Reply, ReplyError};
 use storage::View;
 
 use super::offsets::{Unit, bit_range, bytes_of};
-use crate::commands::strings::positions;
-use crate::commands::{Args, Parse, Read, Result};
+use crate::strings::positions;
+use crate::{Args, Parse, Read, Result};
 
 /// BITCOUNT key [start end [BYTE | BIT]]
 pub(super) struct BitCount {

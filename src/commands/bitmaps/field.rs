@@ -6,7 +6,7 @@ use storage::{Txn, View};
 
 use super::field_type::{FieldType, Overflow};
 use super::offsets::field_offset;
-use crate::commands::{Args, Parse, Read, Result, Write};
+use crate::{Args, Parse, Read, Result, Write};
 
 /// One step of a BITFIELD.
 struct Operation {

@@ -8,8 +8,8 @@ use storage::{LongString, View};
 
 use super::count::{first_mask, last_mask};
 use super::offsets::{Unit, bit_range, bytes_of};
-use crate::commands::strings::clamped;
-use crate::commands::{Args, Parse, Read, Result};
+use crate::strings::clamped;
+use crate::{Args, Parse, Read, Result};
 
 /// BITPOS key bit [start [end [BYTE | BIT]]]
 pub(super) struct BitPos {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use resp::{ReplyError, number};
 use storage::STRING_BYTES_MAX;
 
-use crate::commands::Args;
+use crate::Args;
 
 /// A bit's offset, which must lie within the largest string.
 pub(super) fn bit_offset(args: &mut Args<'_>) -> Result<u64, ReplyError> {

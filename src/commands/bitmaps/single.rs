@@ -5,7 +5,7 @@ use resp::{Reply, ReplyError};
 use storage::{Txn, View};
 
 use super::offsets::bit_offset;
-use crate::commands::{Args, Parse, Read, Result, Write};
+use crate::{Args, Parse, Read, Result, Write};
 
 /// SETBIT key offset value
 pub(super) struct SetBit {

@@ -7,8 +7,8 @@ use storage::Txn;
 use super::filter::{Filter, not_found};
 use super::layers::Settings;
 use super::reserve::{capacity, error_rate, scaling};
-use crate::commands::errors::refuse;
-use crate::commands::{Args, Error, Parse, Result, Write};
+use crate::errors::refuse;
+use crate::{Args, Error, Parse, Result, Write};
 
 /// BF.ADD key item
 pub(super) struct Add {

@@ -9,10 +9,10 @@ use storage::{Kind, Steps, Txn, View};
 
 use super::filter::{Filter, bad_data, not_found};
 use super::layers::{Layer, Layers};
-use crate::commands::errors::refuse;
-use crate::commands::modules::Dumped::{self, Buffer, Double, Unsigned};
-use crate::commands::modules::ModuleType;
-use crate::commands::{Args, Parse, Read, Result, Write};
+use crate::errors::refuse;
+use crate::modules::Dumped::{self, Buffer, Double, Unsigned};
+use crate::modules::ModuleType;
+use crate::{Args, Parse, Read, Result, Write};
 
 /// Whoever loads a chunk puts it into the log, where others wait for it.
 const CHUNK_BYTES_MAX: u64 = 1 << 20;

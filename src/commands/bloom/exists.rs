@@ -5,7 +5,7 @@ use resp::{Reply, ReplyError};
 use storage::View;
 
 use super::filter::Filter;
-use crate::commands::{Args, Parse, Read, Result};
+use crate::{Args, Parse, Read, Result};
 
 /// BF.EXISTS key item
 pub(super) struct Exists {

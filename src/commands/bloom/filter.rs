@@ -8,9 +8,9 @@ use resp::ReplyError;
 use storage::{Blob, Kind, Txn, View};
 
 use super::layers::{Layer, Layers, Settings};
-use crate::commands::Result;
-use crate::commands::errors::refuse;
-use crate::commands::murmur::murmur64;
+use crate::Result;
+use crate::errors::refuse;
+use crate::murmur::murmur64;
 
 /// The seed that RedisBloom hashes items with.
 const SEED: u64 = 0xc6a4_a793_5bd1_e995;

@@ -6,8 +6,8 @@ use storage::View;
 
 use super::filter::{Filter, not_found};
 use super::layers::Layer;
-use crate::commands::errors::refuse;
-use crate::commands::{Args, Parse, Read, Result};
+use crate::errors::refuse;
+use crate::{Args, Parse, Read, Result};
 
 /// The word that asks for it, its title, and its value.
 type Fact = (&'static str, &'static str, fn(&Filter) -> Option<u64>);

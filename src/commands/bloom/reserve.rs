@@ -8,8 +8,8 @@ use storage::Txn;
 
 use super::filter::Filter;
 use super::layers::Settings;
-use crate::commands::errors::refuse;
-use crate::commands::{Args, Parse, Result, Write};
+use crate::errors::refuse;
+use crate::{Args, Parse, Result, Write};
 
 /// BF.RESERVE key error-rate capacity [EXPANSION expansion] [NONSCALING]
 pub(super) struct Reserve {

@@ -3,11 +3,11 @@
 use resp::ReplyError;
 
 use super::{CHANGES, N_NODES, ask};
-use crate::commands::Args;
-use crate::commands::command::{Command, exactly};
-use crate::commands::hints::Group;
-use crate::commands::introspection::Help;
-use crate::commands::verbs::AdminVerb;
+use crate::Args;
+use crate::command::{Command, exactly};
+use crate::hints::Group;
+use crate::introspection::Help;
+use crate::verbs::AdminVerb;
 
 /// `SENTINEL`.
 #[derive(Debug, Clone, PartialEq)]
@@ -91,7 +91,7 @@ static SENTINEL: &[Command] = &Command::family(
     ],
 );
 
-pub(in crate::commands) static TABLE: &[Command] = &Command::family(
+pub(crate) static TABLE: &[Command] = &Command::family(
     Group::Cluster,
     [Command::container("sentinel", SENTINEL).docs(
         "2.8.4",

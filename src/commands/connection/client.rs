@@ -5,15 +5,15 @@ use resp::{ReplyError, number};
 use super::consistency;
 use super::hello::{client_name, is_printable};
 use super::tracking::{self, TrackingVerb};
-use crate::commands::command::{Command, at_least, exactly};
-use crate::commands::errors::refuse;
-use crate::commands::hints::Group;
-use crate::commands::introspection::Help;
-use crate::commands::verbs::{
+use crate::command::{Command, at_least, exactly};
+use crate::errors::refuse;
+use crate::hints::Group;
+use crate::introspection::Help;
+use crate::verbs::{
     AdminVerb, ClientFact, ClientKill, ClientType, KillFilters, PositionVerb, ReplyMode,
     SessionVerb,
 };
-use crate::commands::{Args, Result, SESSIONS_LEVEL};
+use crate::{Args, Result, SESSIONS_LEVEL};
 
 const LIST_SYNTAX: &str = "[TYPE {NORMAL | MASTER | REPLICA | PUBSUB}] [ID {client-id:integer}...]";
 const KILL_SYNTAX: &str = "{ip:port | {ID client-id:integer | \
@@ -169,7 +169,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
 /// A subcommand about this connection.
 const fn own(
     name: &'static str,
-    arity: crate::commands::Arity,
+    arity: crate::Arity,
     parse: fn(&mut Args<'_>) -> Result<SessionVerb, ReplyError>,
 ) -> Command {
     Command::session(name, arity, parse).no_script().any_time()
@@ -178,7 +178,7 @@ const fn own(
 /// A subcommand about what this connection caches, which the node keeps track of.
 const fn cache(
     name: &'static str,
-    arity: crate::commands::Arity,
+    arity: crate::Arity,
     parse: fn(&mut Args<'_>) -> Result<AdminVerb, ReplyError>,
 ) -> Command {
     Command::admin(name, arity, parse).no_script().any_time()
@@ -187,7 +187,7 @@ const fn cache(
 /// A subcommand about where this connection is in the log.
 const fn position(
     name: &'static str,
-    arity: crate::commands::Arity,
+    arity: crate::Arity,
     parse: fn(&mut Args<'_>) -> Result<AdminVerb, ReplyError>,
 ) -> Command {
     Command::admin(name, arity, parse).no_script().any_time().since_level(SESSIONS_LEVEL)
@@ -196,7 +196,7 @@ const fn position(
 /// A subcommand about other connections.
 const fn others(
     name: &'static str,
-    arity: crate::commands::Arity,
+    arity: crate::Arity,
     parse: fn(&mut Args<'_>) -> Result<AdminVerb, ReplyError>,
 ) -> Command {
     Command::admin(name, arity, parse).for_admins().no_script().any_time()

@@ -2,9 +2,9 @@
 
 use resp::ReplyError;
 
-use crate::commands::errors::refuse;
-use crate::commands::verbs::{AdminVerb, PositionVerb, SessionVerb};
-use crate::commands::{Args, Result};
+use crate::errors::refuse;
+use crate::verbs::{AdminVerb, PositionVerb, SessionVerb};
+use crate::{Args, Result};
 
 /// CLIENT CONSISTENCY [level]
 pub(super) fn consistency(args: &mut Args<'_>) -> Result<SessionVerb, ReplyError> {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use resp::ReplyError;
 
-use crate::commands::{Args, SessionVerb};
+use crate::{Args, SessionVerb};
 
 /// HELLO [protover [AUTH username password] [SETNAME clientname]]
 pub(super) fn hello(args: &mut Args<'_>) -> Result<SessionVerb, ReplyError> {

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use resp::ReplyError;
 
-use crate::commands::errors::refuse;
-use crate::commands::{AdminVerb, Args};
+use crate::errors::refuse;
+use crate::{AdminVerb, Args};
 
 pub(super) const SYNTAX: &str =
     "{ON | OFF} [REDIRECT client-id:integer] [PREFIX prefix]... [BCAST] [OPTIN] [OPTOUT] [NOLOOP]";

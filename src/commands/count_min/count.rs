@@ -5,8 +5,8 @@ use resp::{Reply, ReplyError};
 use storage::{Txn, View};
 
 use super::sketch::Sketch;
-use crate::commands::errors::refuse;
-use crate::commands::{Args, Parse, Read, Result, Write};
+use crate::errors::refuse;
+use crate::{Args, Parse, Read, Result, Write};
 
 /// CMS.INCRBY key item increment [item increment ...]
 pub(super) struct IncrBy {

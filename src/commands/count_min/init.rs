@@ -5,8 +5,8 @@ use resp::{Reply, ReplyError};
 use storage::Txn;
 
 use super::sketch::{Shape, Sketch};
-use crate::commands::errors::refuse;
-use crate::commands::{Args, Parse, Result, Write};
+use crate::errors::refuse;
+use crate::{Args, Parse, Result, Write};
 
 /// CMS.INITBYDIM key width depth
 pub(super) type InitByDim = Init<false>;

@@ -6,8 +6,8 @@ use storage::{Txn, View};
 
 use super::init::{invalid, positive};
 use super::sketch::Sketch;
-use crate::commands::errors::refuse;
-use crate::commands::{Args, Parse, Result, Write};
+use crate::errors::refuse;
+use crate::{Args, Parse, Result, Write};
 
 /// What a counter takes in memory meanwhile: its sum, and its bytes.
 const SUM_BYTES: u64 = 12;

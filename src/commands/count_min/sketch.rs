@@ -3,11 +3,11 @@
 use bytes::{Buf, Bytes};
 use storage::{Blob, Kind, STRING_BYTES_MAX, Steps, Txn, View};
 
-use crate::commands::Result;
-use crate::commands::errors::refuse;
-use crate::commands::modules::Dumped::{self, Buffer, Unsigned};
-use crate::commands::modules::ModuleType;
-use crate::commands::murmur::murmur32;
+use crate::Result;
+use crate::errors::refuse;
+use crate::modules::Dumped::{self, Buffer, Unsigned};
+use crate::modules::ModuleType;
+use crate::murmur::murmur32;
 
 const HEAD_BYTES: u64 = 3 * size_of::<u64>() as u64;
 const COUNTER_BYTES: u64 = size_of::<u32>() as u64;

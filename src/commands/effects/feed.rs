@@ -10,10 +10,10 @@ use serde_json::{Value, json};
 use storage::{Kind, Record};
 
 use super::record::{Recorded, decode};
-use crate::commands::acl::User;
-use crate::commands::errors::refuse;
-use crate::commands::export::json_of;
-use crate::commands::{Args, Parse, keys_of};
+use crate::acl::User;
+use crate::errors::refuse;
+use crate::export::json_of;
+use crate::{Args, Parse, keys_of};
 
 /// Every key of every change is compared with each of them.
 const PREFIXES_MAX: usize = 64;

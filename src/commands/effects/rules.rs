@@ -7,10 +7,10 @@ use resp::Reply;
 use storage::Kind;
 
 use super::{Done, Effects};
-use crate::commands::export::{Requests, rebuild, set_field_deadline};
-use crate::commands::keys::dump_libraries;
-use crate::commands::streams::effects as streams;
-use crate::commands::{Command, Result, names, scripting};
+use crate::export::{Requests, rebuild, set_field_deadline};
+use crate::keys::dump_libraries;
+use crate::streams::effects as streams;
+use crate::{Command, Result, names, scripting};
 use Rule::{EachKey, Once};
 
 /// Finds the effects of a write.
@@ -190,7 +190,7 @@ fn ping(_: &Done<'_>, out: &mut Effects) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::RULES;
-    use crate::commands::lookup_path;
+    use crate::lookup_path;
 
     #[test]
     fn rules_are_those_of_writes() {

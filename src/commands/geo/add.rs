@@ -4,9 +4,9 @@ use resp::{Reply, ReplyError};
 use storage::Txn;
 
 use super::cell::Position;
-use crate::commands::errors::refuse;
-use crate::commands::sorted_sets::{AddOptions, ZAdd};
-use crate::commands::{Args, Parse, Result, Write};
+use crate::errors::refuse;
+use crate::sorted_sets::{AddOptions, ZAdd};
+use crate::{Args, Parse, Result, Write};
 
 /// GEOADD key [NX | XX] [CH] longitude latitude member [longitude latitude member ...]
 pub(super) struct GeoAdd(ZAdd);

@@ -6,8 +6,8 @@ use storage::{SortedSet, View};
 
 use super::cell::Position;
 use super::shape::distance;
-use crate::commands::errors::refuse;
-use crate::commands::{Args, Parse, Read, Result};
+use crate::errors::refuse;
+use crate::{Args, Parse, Read, Result};
 
 /// Where a member is, if there is one.
 pub(super) fn position_of(set: &SortedSet<'_>, member: &[u8]) -> Result<Option<Position>> {

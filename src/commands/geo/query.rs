@@ -7,8 +7,8 @@ use super::add::position;
 use super::cell::Position;
 use super::place::unit;
 use super::shape::Shape;
-use crate::commands::Args;
-use crate::commands::errors::refuse;
+use crate::Args;
+use crate::errors::refuse;
 
 /// Around what one looks.
 #[derive(Debug, Clone)]

@@ -9,9 +9,9 @@ use storage::{SortedSet, Txn, View};
 use super::cell::Position;
 use super::place::{coordinates, length, position_of};
 use super::query::{Asker, Center, Options, Order, Query, Shows};
-use crate::commands::errors::refuse;
-use crate::commands::sorted_sets::store;
-use crate::commands::{Args, Parse, Read, Result, Write};
+use crate::errors::refuse;
+use crate::sorted_sets::store;
+use crate::{Args, Parse, Read, Result, Write};
 
 /// What it costs to measure a distance, in [`storage::Steps`].
 const DISTANCE_STEPS: u64 = 200;

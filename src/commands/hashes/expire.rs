@@ -5,9 +5,9 @@ use resp::{Reply, ReplyError};
 use storage::{HashMut, Millis, Txn};
 
 use super::fields::{self, expiry};
-use crate::commands::keys::Conditions;
-use crate::commands::strings::{Expiry, Origin, Unit};
-use crate::commands::{Args, Parse, Result, Write};
+use crate::keys::Conditions;
+use crate::strings::{Expiry, Origin, Unit};
+use crate::{Args, Parse, Result, Write};
 
 /// What is answered for a field that is not there.
 pub(super) const NO_FIELD: i64 = -2;

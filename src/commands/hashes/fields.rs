@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use resp::{Reply, ReplyError, number};
 
-use crate::commands::errors::refuse;
-use crate::commands::strings::{Expiry, ExpiryOption, Origin, Unit};
-use crate::commands::{Args, Result};
+use crate::errors::refuse;
+use crate::strings::{Expiry, ExpiryOption, Origin, Unit};
+use crate::{Args, Result};
 
 const NOT_POSITIVE: &str = "ERR Number of fields must be a positive integer";
 

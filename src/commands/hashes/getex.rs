@@ -5,8 +5,8 @@ use resp::{Reply, ReplyError};
 use storage::Txn;
 
 use super::fields::{self, expiry_option};
-use crate::commands::strings::Expiry;
-use crate::commands::{Args, Parse, Result, Write};
+use crate::strings::Expiry;
+use crate::{Args, Parse, Result, Write};
 
 /// HGETEX key [EX s | PX ms | EXAT s | PXAT ms | PERSIST] FIELDS numfields field [field ...]
 pub(super) struct HGetEx {

@@ -5,9 +5,9 @@ use resp::number::LongDouble;
 use resp::{Reply, ReplyError, number};
 use storage::Txn;
 
-use crate::commands::errors::refuse;
-use crate::commands::strings::float_cost;
-use crate::commands::{Args, Parse, Result, Write};
+use crate::errors::refuse;
+use crate::strings::float_cost;
+use crate::{Args, Parse, Result, Write};
 
 /// HINCRBY key field increment
 pub(super) struct HIncrBy {

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError};
 use storage::Txn;
 
-use crate::commands::strings::pairs;
-use crate::commands::{Args, Parse, Result, Write};
+use crate::strings::pairs;
+use crate::{Args, Parse, Result, Write};
 
 /// HSET key field value [field value ...]
 pub(super) struct HSet {

@@ -5,9 +5,9 @@ use resp::{Reply, ReplyError};
 use storage::{HashMut, Txn};
 
 use super::fields::expiry_option;
-use crate::commands::errors::refuse;
-use crate::commands::strings::{Expiry, pairs};
-use crate::commands::{Args, Parse, Result, Write};
+use crate::errors::refuse;
+use crate::strings::{Expiry, pairs};
+use crate::{Args, Parse, Result, Write};
 
 /// HSETEX key [FNX | FXX] [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL] FIELDS numfields field value ...
 pub(super) struct HSetEx {

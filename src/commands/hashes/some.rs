@@ -4,8 +4,8 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError};
 use storage::View;
 
-use crate::commands::elements::{ElementScan, below, choose, wanted};
-use crate::commands::{Args, Parse, Read, Result, Sample};
+use crate::elements::{ElementScan, below, choose, wanted};
+use crate::{Args, Parse, Read, Result, Sample};
 
 /// HRANDFIELD key [count [WITHVALUES]]
 pub(super) struct HRandField {

@@ -6,7 +6,7 @@ use storage::View;
 
 use super::expire::{NO_DEADLINE, NO_FIELD};
 use super::fields;
-use crate::commands::{Args, Parse, Read, Result};
+use crate::{Args, Parse, Read, Result};
 
 /// HTTL key FIELDS numfields field [field ...], and its three relatives.
 pub(super) struct Deadline<const MILLIS: bool, const ABSOLUTE: bool> {

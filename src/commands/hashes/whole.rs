@@ -6,7 +6,7 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError, ReplyWriter};
 use storage::View;
 
-use crate::commands::{Args, Parse, Read, Result};
+use crate::{Args, Parse, Read, Result};
 
 /// HGETALL key
 pub(super) struct HGetAll(Bytes);

@@ -11,7 +11,7 @@ use super::element::trace;
 use super::estimate::Histogram;
 use super::recent;
 use super::value::{REGISTERS, Value};
-use crate::commands::{Args, Parse, Read, Result, Write};
+use crate::{Args, Parse, Read, Result, Write};
 
 /// What it costs to go through all registers, in [`storage::Steps`].
 const REGISTERS_STEPS: u64 = REGISTERS as u64;

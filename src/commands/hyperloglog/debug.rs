@@ -8,9 +8,9 @@ use super::element::trace;
 use super::estimate::Histogram;
 use super::runs::SHORT_ZEROS_MAX;
 use super::value::Value;
-use crate::commands::command::Local;
-use crate::commands::errors::refuse;
-use crate::commands::{Args, Parse, Result, Write};
+use crate::command::Local;
+use crate::errors::refuse;
+use crate::{Args, Parse, Result, Write};
 
 /// PFDEBUG GETREG | DECODE | ENCODING | TODENSE key
 pub(super) struct PfDebug {

@@ -3,7 +3,7 @@
 //! how many elements there were.
 
 use super::value::REGISTERS;
-use crate::commands::murmur::murmur64;
+use crate::murmur::murmur64;
 
 /// The seed that Redis hashes elements with.
 const SEED: u64 = 0xadc8_3b19;

@@ -15,7 +15,7 @@ use resp::ReplyError;
 use storage::{Limit, Limits};
 
 use super::runs::{self, Raised, Run, Start};
-use crate::commands::errors::refuse;
+use crate::errors::refuse;
 
 /// Registers of every HyperLogLog.
 pub const REGISTERS: usize = 1 << 14;

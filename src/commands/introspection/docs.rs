@@ -4,9 +4,9 @@ use resp::{Reply, ReplyError};
 
 use super::info::{few, visible, words};
 use super::syntax::{Argument, Kind, parse};
-use crate::commands::command::{Command, Local, Parse};
-use crate::commands::key_specs::{Find, KeySpec};
-use crate::commands::{Args, Result, all};
+use crate::command::{Command, Local, Parse};
+use crate::key_specs::{Find, KeySpec};
+use crate::{Args, Result, all};
 
 /// COMMAND DOCS [command-name ...]
 pub(super) struct Docs {

@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use resp::{Reply, ReplyError};
 
-use crate::commands::command::{Command, Local, Parse};
-use crate::commands::errors::refuse;
-use crate::commands::key_specs::{Begin, Find, KeySpec};
-use crate::commands::{Args, Result, all, lookup_path};
+use crate::command::{Command, Local, Parse};
+use crate::errors::refuse;
+use crate::key_specs::{Begin, Find, KeySpec};
+use crate::{Args, Result, all, lookup_path};
 
 /// COMMAND
 pub(super) struct All;

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError};
 
 use super::info::words;
-use crate::commands::command::{Local, Parse};
-use crate::commands::{Args, KeyFlags, Result, resolve};
+use crate::command::{Local, Parse};
+use crate::{Args, KeyFlags, Result, resolve};
 
 /// COMMAND GETKEYS command [arg ...]
 pub(super) struct GetKeys {

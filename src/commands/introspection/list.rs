@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use resp::{Reply, ReplyError, glob};
 
-use crate::commands::command::{Command, Local, Parse};
-use crate::commands::{Args, Result, all};
+use crate::command::{Command, Local, Parse};
+use crate::{Args, Result, all};
 
 /// COMMAND COUNT
 pub(super) struct Count;

@@ -9,8 +9,8 @@ use super::parse::parse;
 use super::print::print;
 use super::select::{absolute, clamped};
 use super::value::Value;
-use crate::commands::errors::refuse;
-use crate::commands::{Args, Parse, Result, Write};
+use crate::errors::refuse;
+use crate::{Args, Parse, Result, Write};
 
 /// Moving an element within its array.
 const MOVE: usize = 4;

@@ -8,7 +8,7 @@ use storage::{Kind, Txn};
 use super::document::Target;
 use super::path::is_root;
 use super::value::{Place, Value};
-use crate::commands::{Args, Parse, Result, Write};
+use crate::{Args, Parse, Result, Write};
 
 /// JSON.DEL key [path]
 pub(super) struct Del(Target);

@@ -11,9 +11,9 @@ use super::parse::{parse, too_deep};
 use super::path::{self, Path};
 use super::print::print;
 use super::value::{DEPTH_MAX, Value};
-use crate::commands::errors::refuse;
-use crate::commands::modules::{Dumped, ModuleType};
-use crate::commands::{Args, Parse, Result};
+use crate::errors::refuse;
+use crate::modules::{Dumped, ModuleType};
+use crate::{Args, Parse, Result};
 
 /// The path of a request that names none.
 pub const ROOT: Bytes = Bytes::from_static(b".");

@@ -10,7 +10,7 @@ use super::parse::parse;
 use super::path::{Path, is_legacy, is_root};
 use super::print::Layout;
 use super::value::Value;
-use crate::commands::{Args, Error, Parse, Read, Result};
+use crate::{Args, Error, Parse, Read, Result};
 
 /// JSON.GET key [INDENT indent] [NEWLINE newline] [SPACE space] [path ...]
 pub(super) struct Get {

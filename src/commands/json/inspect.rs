@@ -13,7 +13,7 @@ use super::path::Path;
 use super::print::print;
 use super::select::clamped;
 use super::value::Value;
-use crate::commands::{Args, Parse, Read, Result};
+use crate::{Args, Parse, Read, Result};
 
 /// What is asked of each selected value.
 pub(super) trait Question {

@@ -10,8 +10,8 @@ use storage::Steps;
 use super::cost::{CONTAINER, VALUE};
 use super::scanner::Scanner;
 use super::value::{DEPTH_MAX, Value};
-use crate::commands::Result;
-use crate::commands::errors::refuse;
+use crate::Result;
+use crate::errors::refuse;
 
 /// A byte is looked at and copied.
 const BYTE: usize = 2;

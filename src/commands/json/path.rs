@@ -19,7 +19,7 @@ use super::cost::CONTAINER;
 use super::parse::too_deep;
 use super::scanner::Scanner;
 use super::value::Value;
-use crate::commands::Result;
+use crate::Result;
 
 /// Tests within tests.
 const NESTING_MAX: usize = 32;

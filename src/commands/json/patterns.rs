@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use regex_lite::{Regex, RegexBuilder};
 use storage::Steps;
 
-use crate::commands::Result;
+use crate::Result;
 
 /// Limits of a compiled pattern, in bytes.
 const SIZES: [usize; 4] = [512, 2 << 10, 8 << 10, 32 << 10];

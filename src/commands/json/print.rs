@@ -5,7 +5,7 @@ use storage::Steps;
 
 use super::cost::VALUE;
 use super::value::Value;
-use crate::commands::Result;
+use crate::Result;
 
 /// What the longest escape adds to its byte.
 const ESCAPE_BYTES: usize = 5;

@@ -11,8 +11,8 @@ use super::inspect::to_resp;
 use super::parse::parse;
 use super::print::print;
 use super::value::Value;
-use crate::commands::errors::refuse;
-use crate::commands::{Args, Parse, Result, Write};
+use crate::errors::refuse;
+use crate::{Args, Parse, Result, Write};
 
 /// JSON.NUMINCRBY key path number
 pub(super) type NumIncrBy = Calculate<Sum>;

@@ -1,8 +1,8 @@
 //! A cursor over text, with the tokens that documents and paths have in common.
 
 use super::value::Value;
-use crate::commands::errors::refuse;
-use crate::commands::{Error, Result};
+use crate::errors::refuse;
+use crate::{Error, Result};
 
 pub struct Scanner<'t> {
     /// What the text is meant to be, for errors.

@@ -10,7 +10,7 @@ use super::cost::VALUE;
 use super::path::{Operand, Operator, Path, Segment, Selector, Test};
 use super::patterns::Patterns;
 use super::value::{Place, Value};
-use crate::commands::Result;
+use crate::Result;
 
 /// A value that was selected.
 pub struct Node<'v> {

@@ -10,8 +10,8 @@ use super::parse::parse;
 use super::path::{Path, Segment, Selector, is_root};
 use super::print::print;
 use super::value::Value;
-use crate::commands::errors::refuse;
-use crate::commands::{Args, Parse, Result, Write};
+use crate::errors::refuse;
+use crate::{Args, Parse, Result, Write};
 
 /// JSON.SET key path json [NX | XX]
 pub(super) struct Set {

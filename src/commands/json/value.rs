@@ -8,7 +8,7 @@ use indexmap::IndexMap;
 use storage::Steps;
 
 use super::cost::{CONTAINER, VALUE};
-use crate::commands::Result;
+use crate::Result;
 
 /// Arrays and objects within each other, as in RedisJSON.
 pub const DEPTH_MAX: usize = 128;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError};
 use storage::Txn;
 
-use crate::commands::{Args, Parse, Result, Write};
+use crate::{Args, Parse, Result, Write};
 
 /// COPY source destination [DB destination-db] [REPLACE]
 pub(super) struct Copy {

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError};
 use storage::View;
 
-use super::rdb;
-use crate::commands::{Args, Parse, Read, Result};
+use crate::rdb;
+use crate::{Args, Parse, Read, Result};
 
 /// DUMP key
 pub(super) struct Dump {

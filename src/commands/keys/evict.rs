@@ -6,7 +6,7 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError};
 use storage::Txn;
 
-use crate::commands::{Args, Parse, Result, Write};
+use crate::{Args, Parse, Result, Write};
 
 /// TALUS.EVICT db key version [db key version ...]
 pub(super) struct Evict {

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError};
 use storage::{Millis, Txn};
 
-use crate::commands::strings::{Expiry, Origin, Unit};
-use crate::commands::{Args, Parse, Result, Write};
+use crate::strings::{Expiry, Origin, Unit};
+use crate::{Args, Parse, Result, Write};
 
 /// EXPIRE key time [NX | XX | GT | LT], and its three relatives.
 pub(super) struct SetDeadline<const MILLIS: bool, const ABSOLUTE: bool> {
@@ -28,7 +28,7 @@ pub(super) type PExpireAt = SetDeadline<true, true>;
 
 /// When to leave the deadline as it is. XX goes with GT or LT, nothing else goes together.
 #[derive(Default)]
-pub(in crate::commands) struct Conditions {
+pub(crate) struct Conditions {
     /// Only if the key has no deadline.
     nx: bool,
     /// Only if it has one.

@@ -3,7 +3,7 @@
 use resp::{Reply, ReplyError};
 use storage::Txn;
 
-use crate::commands::{Args, DATABASES, Parse, Result, Write};
+use crate::{Args, DATABASES, Parse, Result, Write};
 
 /// FLUSHDB [ASYNC | SYNC]
 pub(super) struct FlushDb;

@@ -17,8 +17,8 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError, Request};
 use storage::{Restrictions, Txn, View};
 
-use crate::commands::errors::refuse;
-use crate::commands::{self, Args, DATABASES, Error, Parse, Result, Write, restrictions};
+use crate::errors::refuse;
+use crate::{Args, DATABASES, Error, Parse, Result, Write, restrictions};
 
 const PROGRESS_ROW: &[u8] = b"migration";
 const SOURCE_ROW: &[u8] = b"migration:source";
@@ -98,7 +98,7 @@ impl Follow {
     }
 
     fn begin(&self, txn: &mut Txn<'_>) -> Result<()> {
-        let libraries = commands::run(txn, &["FUNCTION".into(), "LIST".into()])?;
+        let libraries = crate::run(txn, &["FUNCTION".into(), "LIST".into()])?;
         let view = txn.view();
         let has_keys = (0..DATABASES).any(|db| view.in_database(db, || view.key_count() > 0));
         drop(view);
@@ -110,7 +110,7 @@ impl Follow {
     }
 
     fn run_all(&self, txn: &mut Txn<'_>) -> Result<()> {
-        let lookups = self.requests.iter().flat_map(|(db, it)| commands::lookups(*db, it));
+        let lookups = self.requests.iter().flat_map(|(db, it)| crate::lookups(*db, it));
         txn.read_ahead(self.requests.len(), lookups);
         let of_entry = txn.restrictions;
         txn.restrictions = Restrictions { is_following: false, ..of_entry };
@@ -123,7 +123,7 @@ impl Follow {
 fn run(txn: &mut Txn<'_>, db: u32, request: &[Bytes]) -> Result<()> {
     restrictions::admit_all(txn, [request].into_iter())?;
     txn.select(db);
-    match commands::run(txn, request) {
+    match crate::run(txn, request) {
         Ok(Reply::Error(error)) | Err(Error::Reply(error)) => {
             let name = request.first().map(|name| name.escape_ascii().to_string());
             Err(refuse(format!("ERR {} fails here: {error}", name.unwrap_or_default())).into())

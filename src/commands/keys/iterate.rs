@@ -6,9 +6,9 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError, ReplyWriter, number};
 use storage::{Header, SLOTS, Steps, View};
 
-use crate::commands::elements::matches;
-use crate::commands::errors::refuse;
-use crate::commands::{Args, Parse, Read, Result, Sample};
+use crate::elements::matches;
+use crate::errors::refuse;
+use crate::{Args, Parse, Read, Result, Sample};
 
 /// What a key costs beside its bytes where the reply is held, as that of a shard is.
 const HELD_KEY_STEPS: u64 = 200;
@@ -53,7 +53,7 @@ impl Keys {
 }
 
 /// SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]
-pub(in crate::commands) struct Scan {
+pub(crate) struct Scan {
     cursor: u64,
     pattern: Option<Bytes>,
     count: usize,
@@ -61,7 +61,7 @@ pub(in crate::commands) struct Scan {
 }
 
 /// How many keys or elements a call looks at unless told otherwise.
-pub(in crate::commands) const SCAN_COUNT: usize = 10;
+pub(crate) const SCAN_COUNT: usize = 10;
 
 impl Parse for Scan {
     fn parse(args: &mut Args<'_>) -> Result<Self, ReplyError> {
@@ -109,7 +109,7 @@ impl Scan {
 }
 
 /// As C reads an unsigned number: with a sign, if one is there.
-pub(in crate::commands) fn cursor(text: &[u8]) -> Option<u64> {
+pub(crate) fn cursor(text: &[u8]) -> Option<u64> {
     let (negative, digits) = match text {
         [b'-', digits @ ..] => (true, digits),
         [b'+', digits @ ..] => (false, digits),

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError};
 use storage::{Header, Kind, Millis, StreamId, View};
 
-use crate::commands::{Args, Parse, Read, Result};
+use crate::{Args, Parse, Read, Result};
 
 /// What a key and its header take in memory besides their bytes.
 const ENTRY_BYTES: u64 = 56;

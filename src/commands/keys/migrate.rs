@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use resp::ReplyError;
 
-use crate::commands::errors::refuse;
-use crate::commands::{AdminVerb, Args};
+use crate::errors::refuse;
+use crate::{AdminVerb, Args};
 
 /// Which keys go where, and how.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -11,21 +11,20 @@ mod dump;
 mod evict;
 mod exists;
 mod expire;
-pub mod export;
 mod flush;
-pub(crate) mod follow;
+#[doc(hidden)]
+pub mod follow;
 mod iterate;
 mod memory;
 mod migrate;
 mod object;
-pub(crate) mod rdb;
 mod rename;
 mod restore;
 mod sort;
 mod sweep;
 mod ttl;
 
-pub(super) use rdb::{dump_libraries, restore_libraries};
+pub(super) use crate::rdb::{dump_libraries, restore_libraries};
 
 use copy::{Copy, Move};
 use delete::Del;

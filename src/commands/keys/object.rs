@@ -9,7 +9,7 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError};
 use storage::{Header, Usage, View};
 
-use crate::commands::{Args, Parse, Read, Result};
+use crate::{Args, Parse, Read, Result};
 
 /// A question about one key, answered with null if there is none.
 pub(super) struct About<Q> {

@@ -4,9 +4,9 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError, number};
 use storage::{Encoding, Millis, Txn, Usage};
 
-use super::rdb::{self, Value};
-use crate::commands::errors::refuse;
-use crate::commands::{Args, Parse, Result, Write};
+use crate::errors::refuse;
+use crate::rdb::{self, Value};
+use crate::{Args, Parse, Result, Write};
 
 /// No deadline is later: PEXPIRETIME has to be able to say it.
 const DEADLINE_MAX: Millis = i64::MAX.cast_unsigned();

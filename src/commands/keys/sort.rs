@@ -11,8 +11,8 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError, number};
 use storage::{Kind, Lookup, Txn, View};
 
-use crate::commands::errors::refuse;
-use crate::commands::{Args, Parse, Read, Result, Write};
+use crate::errors::refuse;
+use crate::{Args, Parse, Read, Result, Write};
 
 /// What it costs to compare two elements, in [`storage::Steps`].
 const COMPARED_STEPS: u64 = 20;

@@ -6,7 +6,7 @@
 use resp::{Reply, ReplyError};
 use storage::Txn;
 
-use crate::commands::{Args, Parse, Result, Write};
+use crate::{Args, Parse, Result, Write};
 
 /// TALUS.SWEEP count
 pub(super) struct Sweep {

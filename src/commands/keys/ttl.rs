@@ -4,7 +4,7 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError};
 use storage::View;
 
-use crate::commands::{Args, Parse, Read, Result};
+use crate::{Args, Parse, Read, Result};
 
 /// TTL key and its three relatives: -2 if there is no such key, -1 if it does not expire.
 pub(super) struct Deadline<const MILLIS: bool, const ABSOLUTE: bool> {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use resp::ReplyError;
 use storage::{List, ListMut};
 
-use crate::commands::{Args, Result};
+use crate::{Args, Result};
 
 /// An end of a list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError, number};
 use storage::View;
 
-use crate::commands::{Args, Parse, Read, Result};
+use crate::{Args, Parse, Read, Result};
 
 /// LINDEX key index
 pub(super) struct LIndex {

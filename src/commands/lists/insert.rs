@@ -5,7 +5,7 @@ use resp::{Reply, ReplyError};
 use storage::Txn;
 
 use super::pos::Search;
-use crate::commands::{Args, Parse, Result, Write};
+use crate::{Args, Parse, Result, Write};
 
 /// LINSERT key BEFORE | AFTER pivot element
 pub(super) struct LInsert {

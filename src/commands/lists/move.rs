@@ -5,7 +5,7 @@ use resp::{Reply, ReplyError};
 use storage::{List, Txn};
 
 use super::end::End;
-use crate::commands::{Args, Block, Parse, Result, Wait, Want, Write, blocking};
+use crate::{Args, Block, Parse, Result, Wait, Want, Write, blocking};
 
 /// LMOVE source destination LEFT | RIGHT LEFT | RIGHT, RPOPLPUSH source destination
 pub(super) struct Move<const ASKS_FOR_ENDS: bool> {

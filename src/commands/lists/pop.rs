@@ -5,8 +5,8 @@ use resp::{Reply, ReplyError};
 use storage::Txn;
 
 use super::end::End;
-use crate::commands::errors::refuse;
-use crate::commands::{Args, Block, Parse, Result, Wait, Want, Write, blocking};
+use crate::errors::refuse;
+use crate::{Args, Block, Parse, Result, Wait, Want, Write, blocking};
 
 /// LPOP key [count], RPOP key [count]
 pub(super) struct Pop<const LEFT: bool> {

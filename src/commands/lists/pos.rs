@@ -8,8 +8,8 @@ use resp::{Reply, ReplyError};
 use storage::{List, View};
 
 use super::end::End;
-use crate::commands::errors::refuse;
-use crate::commands::{Args, Parse, Read, Result};
+use crate::errors::refuse;
+use crate::{Args, Parse, Read, Result};
 
 /// Which elements are looked for.
 pub(super) struct Search<'e> {

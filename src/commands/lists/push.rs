@@ -5,7 +5,7 @@ use resp::{Reply, ReplyError};
 use storage::Txn;
 
 use super::end::End;
-use crate::commands::{Args, Parse, Result, Write};
+use crate::{Args, Parse, Result, Write};
 
 /// LPUSH key element..., and its three relatives.
 pub(super) struct Push<const LEFT: bool, const CREATES: bool> {

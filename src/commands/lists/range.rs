@@ -6,8 +6,8 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError, ReplyWriter};
 use storage::View;
 
-use crate::commands::elements::between;
-use crate::commands::{Args, Parse, Read, Result};
+use crate::elements::between;
+use crate::{Args, Parse, Read, Result};
 
 /// LRANGE key start stop
 pub(super) struct LRange {

@@ -8,7 +8,7 @@ use storage::Txn;
 
 use super::end::End;
 use super::pos::Search;
-use crate::commands::{Args, Parse, Result, Write};
+use crate::{Args, Parse, Result, Write};
 
 /// LREM key count element
 pub(super) struct LRem {

@@ -5,7 +5,7 @@ use resp::{Reply, ReplyError};
 use storage::Txn;
 
 use super::index::index;
-use crate::commands::{Args, Parse, Result, Write};
+use crate::{Args, Parse, Result, Write};
 
 /// LSET key index element
 pub(super) struct LSet {

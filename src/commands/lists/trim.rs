@@ -4,8 +4,8 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError};
 use storage::Txn;
 
-use crate::commands::elements::between;
-use crate::commands::{Args, Parse, Result, Write};
+use crate::elements::between;
+use crate::{Args, Parse, Result, Write};
 
 /// LTRIM key start stop
 pub(super) struct LTrim {

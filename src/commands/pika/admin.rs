@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use resp::{ReplyError, number};
 
-use crate::commands::errors::refuse;
-use crate::commands::{AdminVerb, Args, DATABASES};
+use crate::errors::refuse;
+use crate::{AdminVerb, Args, DATABASES};
 
 /// How many keys PKPATTERNMATCHDEL deletes unless told otherwise.
 const DELETED: i64 = 100;

@@ -13,10 +13,10 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError};
 use storage::{Steps, Walk};
 
-use crate::commands::elements::matches;
-use crate::commands::errors::refuse;
-use crate::commands::keys::SCAN_COUNT;
-use crate::commands::{Args, Result};
+use crate::elements::matches;
+use crate::errors::refuse;
+use crate::keys::SCAN_COUNT;
+use crate::{Args, Result};
 
 /// No page has more names, whatever is asked for.
 const NAMES_MAX: usize = 100_000;

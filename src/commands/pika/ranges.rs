@@ -7,8 +7,8 @@ use resp::{Reply, ReplyError};
 use storage::{Kind, View, Walk};
 
 use super::page::Page;
-use crate::commands::errors::refuse;
-use crate::commands::{Args, Parse, Read, Result};
+use crate::errors::refuse;
+use crate::{Args, Parse, Read, Result};
 
 /// PKSCANRANGE and PKRSCANRANGE type start end [MATCH pattern] [LIMIT limit]
 pub(super) struct KeyRange<const DESCENDING: bool> {

@@ -2,7 +2,7 @@
 
 use resp::ReplyError;
 
-use crate::commands::errors::refuse;
+use crate::errors::refuse;
 
 /// Names, and the advice for them.
 const REPLACED: &[(&str, &str)] = &[
@@ -24,7 +24,7 @@ const REPLACED: &[(&str, &str)] = &[
 ];
 
 /// What a client hears that calls one of them.
-pub(in crate::commands) fn replacement(called: &[u8]) -> Option<ReplyError> {
+pub(crate) fn replacement(called: &[u8]) -> Option<ReplyError> {
     REPLACED.iter().find_map(|(names, advice)| {
         let name = names.split(' ').find(|name| name.as_bytes().eq_ignore_ascii_case(called))?;
         Some(refuse(format!("ERR Pika's '{name}' is not supported: {advice}")))

@@ -8,9 +8,9 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError};
 use storage::{SLOTS, View, Walk, slot_of};
 
-use crate::commands::errors::refuse;
-use crate::commands::keys::Scan;
-use crate::commands::{Args, Local, Parse, Read, Result};
+use crate::errors::refuse;
+use crate::keys::Scan;
+use crate::{Args, Local, Parse, Read, Result};
 
 /// SLOTSHASHKEY key [key ...]
 pub(super) struct SlotsHashKey {

@@ -4,16 +4,16 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError};
 use storage::Txn;
 
-use crate::commands::strings::{Expiry, Origin, Unit};
-use crate::commands::{Args, Parse, Result, Write};
+use crate::strings::{Expiry, Origin, Unit};
+use crate::{Args, Parse, Result, Write};
 
 /// What DELVX and `SET … VX` answer if the key had the value that was expected.
-pub(in crate::commands) const EQUAL: i64 = 1;
+pub(crate) const EQUAL: i64 = 1;
 const MISSING: i64 = 0;
 const DIFFERENT: i64 = -1;
 
 /// Compares the value of a key with the one that is expected.
-pub(in crate::commands) fn compare(txn: &Txn<'_>, key: &[u8], expected: &Bytes) -> Result<i64> {
+pub(crate) fn compare(txn: &Txn<'_>, key: &[u8], expected: &Bytes) -> Result<i64> {
     Ok(txn.string(key)?.map_or(MISSING, |value| if value == expected { EQUAL } else { DIFFERENT }))
 }
 

@@ -13,8 +13,8 @@ use storage::Steps;
 use super::scripts::Script;
 use super::source::{Digest, body};
 use super::{libraries, rows, scripts};
-use crate::commands::Result;
-use crate::commands::errors::refuse;
+use crate::Result;
+use crate::errors::refuse;
 
 /// All that the state can have, and half as much again. So much must be compiled, and paid for, before a thread has
 /// to load the same bytecode again for nothing; but shards that are each full of other scripts share this.

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use resp::ReplyWriter;
 use storage::{Steps, View};
 
-use crate::commands::errors::refuse;
-use crate::commands::{Args, Command, Result, within_read_budget};
+use crate::errors::refuse;
+use crate::{Args, Command, Result, within_read_budget};
 
 /// Shared by the thread that runs a script and whoever may kill it.
 #[derive(Debug)]

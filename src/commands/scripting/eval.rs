@@ -9,8 +9,8 @@ use super::host::{Data, ScriptHost};
 use super::scripts::Script;
 use super::source::Access;
 use super::{Control, libraries};
-use crate::commands::errors::refuse;
-use crate::commands::{Args, Command, Parse, Result, Write};
+use crate::errors::refuse;
+use crate::{Args, Command, Parse, Result, Write};
 
 /// EVAL script numkeys [key [key ...]] [arg [arg ...]], and the same with a digest or the name of a function.
 pub(super) struct Eval {

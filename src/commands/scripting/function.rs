@@ -6,9 +6,9 @@ use storage::{Txn, View};
 
 use super::Usage;
 use super::libraries::{self, Function, Library, NewLibrary};
-use crate::commands::errors::refuse;
-use crate::commands::keys::{dump_libraries, restore_libraries};
-use crate::commands::{Args, Parse, Read, Result, Write};
+use crate::errors::refuse;
+use crate::keys::{dump_libraries, restore_libraries};
+use crate::{Args, Parse, Read, Result, Write};
 
 /// FUNCTION LOAD \[REPLACE\] function-code
 pub(super) struct Load {

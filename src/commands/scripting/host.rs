@@ -12,10 +12,10 @@ use resp::{Reply, ReplyError};
 use storage::{Message, Restrictions, Steps, Txn, View};
 
 use super::Control;
-use crate::commands::acl::Caller;
-use crate::commands::errors::refuse;
-use crate::commands::{self, AdminVerb, Args, Command, Error, Group, Handler, Result, SessionVerb};
-use crate::commands::{REDIS_VERSION, Want, restrictions, table};
+use crate::acl::Caller;
+use crate::errors::refuse;
+use crate::{AdminVerb, Args, Command, Error, Group, Handler, Result, SessionVerb};
+use crate::{REDIS_VERSION, Want, restrictions, table};
 
 /// What a script works on.
 pub enum Data<'a, 's> {
@@ -107,7 +107,7 @@ impl<'a, 's> ScriptHost<'a, 's> {
         if command.is_refused_in_scripts() {
             Err(not_allowed())
         } else if self.is_split && !command.stays_with_keys() {
-            Err(commands::needs_one_shard(&format!("'{}' in a script", command.name)))
+            Err(crate::needs_one_shard(&format!("'{}' in a script", command.name)))
         } else if command.is_write() && !self.may_write {
             Err(read_only())
         } else if matches!(waits, Some(Want::Entry | Want::Delivery(_))) {
@@ -191,11 +191,11 @@ impl<'a, 's> ScriptHost<'a, 's> {
         match self.data {
             Data::Log(ref mut txn) => {
                 txn.select(self.db);
-                commands::attempt(txn, |txn| commands::run_args(txn, args))
+                crate::attempt(txn, |txn| crate::run_args(txn, args))
             }
             Data::Committed { view, .. } => {
                 let seed = self.seed();
-                view.in_database(self.db, || commands::read_args(view, args, seed))
+                view.in_database(self.db, || crate::read_args(view, args, seed))
             }
         }
     }

@@ -12,8 +12,8 @@ use super::host::out_of_memory;
 use super::rows;
 use super::scripts::{self, Script};
 use super::source::{Access, Digest, library_name, only_reads};
-use crate::commands::Result;
-use crate::commands::errors::refuse;
+use crate::Result;
+use crate::errors::refuse;
 
 const LIBRARIES: &[u8] = b"libraries";
 /// What the names of all their rows begin with.

@@ -10,7 +10,7 @@ use super::eval::{By, Form};
 use super::scripts::{self, Script};
 use super::source::Access;
 use super::{KEEP, libraries, rows};
-use crate::commands::{Command, Result};
+use crate::{Command, Result};
 
 /// Other clients wait while a call is routed. With a longer source or name it goes through the log.
 const SCRIPT_BYTES_MAX: usize = 64 << 10;

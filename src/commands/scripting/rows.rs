@@ -6,7 +6,7 @@ use bytes::Bytes;
 use storage::{Txn, View};
 
 use super::{libraries, scripts};
-use crate::commands::Result;
+use crate::Result;
 
 const ROW_STEPS: u64 = 500;
 

@@ -5,8 +5,8 @@ use resp::{Reply, ReplyError};
 use storage::{Txn, View};
 
 use super::scripts::{self, Script};
-use crate::commands::errors::refuse;
-use crate::commands::{Args, Local, Parse, Read, Result, Write};
+use crate::errors::refuse;
+use crate::{Args, Local, Parse, Read, Result, Write};
 
 /// SCRIPT LOAD script
 pub(super) struct Load(Bytes);

@@ -8,8 +8,8 @@ use storage::{Steps, Txn, View};
 use super::compiled::{self, Kind};
 use super::rows;
 use super::source::{Access, Digest};
-use crate::commands::Result;
-use crate::commands::errors::refuse;
+use crate::Result;
+use crate::errors::refuse;
 
 const PREFIX: &[u8] = b"script/";
 const LOADED: &[u8] = b"scripts/loaded";

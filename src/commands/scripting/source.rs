@@ -5,8 +5,8 @@ use lua::{Flags, Registered};
 use resp::ReplyError;
 use storage::Restrictions;
 
-use crate::commands::errors::refuse;
-use crate::commands::{Handler, lookup, restrictions};
+use crate::errors::refuse;
+use crate::{Handler, lookup, restrictions};
 
 /// The SHA-1 of a source, in hexadecimal digits of lower case.
 pub type Digest = [u8; 40];

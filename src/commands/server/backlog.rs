@@ -4,13 +4,13 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError};
 use storage::Txn;
 
-use crate::commands::command::{Command, at_least, exactly};
-use crate::commands::effects::Watch;
-use crate::commands::errors::refuse;
-use crate::commands::hints::{Group, Hints};
-use crate::commands::key_specs::NO_KEYS;
-use crate::commands::verbs::{ReplicaOption, SyncFrom};
-use crate::commands::{AdminVerb, Args, Arity, MIGRATION_LEVEL, Parse, Result, Write};
+use crate::command::{Command, at_least, exactly};
+use crate::effects::Watch;
+use crate::errors::refuse;
+use crate::hints::{Group, Hints};
+use crate::key_specs::NO_KEYS;
+use crate::verbs::{ReplicaOption, SyncFrom};
+use crate::{AdminVerb, Args, Arity, MIGRATION_LEVEL, Parse, Result, Write};
 
 const ALL_DATA: &str = "O(N) where N is the size of the data";
 

@@ -2,10 +2,10 @@
 
 use resp::ReplyError;
 
-use crate::commands::command::{Command, at_least, exactly};
-use crate::commands::hints::Group;
-use crate::commands::introspection::Help;
-use crate::commands::{AdminVerb, Args, Arity, Result};
+use crate::command::{Command, at_least, exactly};
+use crate::hints::Group;
+use crate::introspection::Help;
+use crate::{AdminVerb, Args, Arity, Result};
 
 const N_SETTINGS: &str = "O(N) where N is the number of settings given";
 

@@ -2,9 +2,9 @@
 
 use resp::{Reply, ReplyError, number};
 
-use crate::commands::errors::refuse;
-use crate::commands::verbs::DebugVerb;
-use crate::commands::{AdminVerb, Args, Result};
+use crate::errors::refuse;
+use crate::verbs::DebugVerb;
+use crate::{AdminVerb, Args, Result};
 
 const HELP: [&str; 21] = [
     "DEBUG <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",

@@ -2,10 +2,10 @@
 
 use resp::ReplyError;
 
-use crate::commands::command::{Command, at_least, exactly};
-use crate::commands::hints::Group;
-use crate::commands::introspection::Help;
-use crate::commands::{AdminVerb, Args, Arity, Result};
+use crate::command::{Command, at_least, exactly};
+use crate::hints::Group;
+use crate::introspection::Help;
+use crate::{AdminVerb, Args, Arity, Result};
 
 const OUTPUT: &[&str] =
     &["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"];

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError, number};
 use storage::{Limit, Txn};
 
-use crate::commands::{Args, Parse, Result, Write};
+use crate::{Args, Parse, Result, Write};
 
 /// TALUS.LIMITS parameter value [parameter value ...]
 pub(super) struct Limits(Vec<(Limit, i64)>);

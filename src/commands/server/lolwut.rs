@@ -2,8 +2,8 @@
 
 use resp::{Reply, ReplyError};
 
-use crate::commands::command::{Local, Parse};
-use crate::commands::{Args, REDIS_VERSION};
+use crate::command::{Local, Parse};
+use crate::{Args, REDIS_VERSION};
 
 /// Lines of the picture.
 const HEIGHT: usize = 16;

@@ -2,10 +2,10 @@
 
 use resp::ReplyError;
 
-use crate::commands::command::{Command, at_least, exactly};
-use crate::commands::hints::{Category, Group};
-use crate::commands::verbs::Shutdown;
-use crate::commands::{AdminVerb, Args, Result};
+use crate::command::{Command, at_least, exactly};
+use crate::hints::{Category, Group};
+use crate::verbs::Shutdown;
+use crate::{AdminVerb, Args, Result};
 
 const N_KEYS: &str = "O(N) where N is the size of what changed";
 

@@ -2,11 +2,11 @@
 
 use resp::{ReplyError, number};
 
-use crate::commands::command::{Command, at_least, exactly};
-use crate::commands::errors::refuse;
-use crate::commands::hints::{Category, Group};
-use crate::commands::verbs::Failover;
-use crate::commands::{AdminVerb, Args, Result};
+use crate::command::{Command, at_least, exactly};
+use crate::errors::refuse;
+use crate::hints::{Category, Group};
+use crate::verbs::Failover;
+use crate::{AdminVerb, Args, Result};
 
 const REPLICAOF_SYNTAX: &str = "{host port:integer | NO ONE}";
 const REPLICAOF_SUMMARY: &str = "Makes the node a replica of a cluster, or frees it.";

@@ -2,10 +2,10 @@
 
 use resp::ReplyError;
 
-use crate::commands::command::{Command, at_least, exactly};
-use crate::commands::hints::Group;
-use crate::commands::introspection::Help;
-use crate::commands::{AdminVerb, Args, Result};
+use crate::command::{Command, at_least, exactly};
+use crate::hints::Group;
+use crate::introspection::Help;
+use crate::{AdminVerb, Args, Result};
 
 /// How many requests are shown unless told otherwise.
 const COUNT: u64 = 10;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError};
 use storage::{Txn, View};
 
-use crate::commands::{Args, Parse, Result, Write};
+use crate::{Args, Parse, Result, Write};
 
 /// SADD key member [member ...]
 pub(super) struct SAdd {

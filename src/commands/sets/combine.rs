@@ -9,8 +9,8 @@ use resp::{Reply, ReplyError, number};
 use storage::{Encoding, Limits, Set, Txn, View};
 
 use super::members::{LOOKUP, members_of, reply};
-use crate::commands::errors::refuse;
-use crate::commands::{Args, Parse, Read, Result, Write};
+use crate::errors::refuse;
+use crate::{Args, Parse, Read, Result, Write};
 
 /// What it costs to keep a member in mind, in [`storage::Steps`].
 const MEMBER_STEPS: u64 = 100;

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError, ReplyWriter};
 use storage::{Set, View};
 
-use crate::commands::elements::ElementScan;
-use crate::commands::{Args, Parse, Read, Result};
+use crate::elements::ElementScan;
+use crate::{Args, Parse, Read, Result};
 
 /// Looking up one member takes about as long as reading so many.
 pub(super) const LOOKUP: u64 = 8;

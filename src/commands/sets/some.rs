@@ -9,8 +9,8 @@ use resp::{Reply, ReplyError};
 use storage::{Encoding, Set, Txn, View};
 
 use super::members::{LOOKUP, members_of, reply};
-use crate::commands::elements::{CHOICE, below, choose, different};
-use crate::commands::{Args, Parse, Result, Sample, Write};
+use crate::elements::{CHOICE, below, choose, different};
+use crate::{Args, Parse, Result, Sample, Write};
 
 /// SPOP key [count]
 pub(super) struct SPop {

@@ -5,11 +5,11 @@ use resp::{Reply, ReplyError};
 use storage::{SortedSetMut, Txn};
 
 use super::members::Scored;
-use crate::commands::errors::refuse;
-use crate::commands::{Args, Parse, Result, Write};
+use crate::errors::refuse;
+use crate::{Args, Parse, Result, Write};
 
 /// ZADD key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...]
-pub(in crate::commands) struct ZAdd {
+pub(crate) struct ZAdd {
     pub key: Bytes,
     pub options: AddOptions,
     pub members: Vec<Scored>,
@@ -20,7 +20,7 @@ pub(super) struct ZIncrBy(ZAdd);
 
 /// What may become of members.
 #[derive(Default)]
-pub(in crate::commands) struct AddOptions {
+pub(crate) struct AddOptions {
     /// Scores are added to those that are there.
     increments: bool,
     pub only_new: bool,

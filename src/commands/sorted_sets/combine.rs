@@ -9,8 +9,8 @@ use resp::{Reply, ReplyError};
 use storage::{Set, SortedSet, Txn, View};
 
 use super::members::{Scored, reply, sort, store};
-use crate::commands::errors::refuse;
-use crate::commands::{Args, Parse, Read, Result, Write};
+use crate::errors::refuse;
+use crate::{Args, Parse, Read, Result, Write};
 
 /// What it costs to bring a member into order, in [`storage::Steps`].
 const MEMBER_STEPS: u64 = 100;

@@ -7,10 +7,10 @@ use bytes::Bytes;
 use resp::Reply;
 use storage::{SortedSet, Txn};
 
-use crate::commands::Result;
+use crate::Result;
 
 /// A member and its score.
-pub(in crate::commands) type Scored = (Bytes, f64);
+pub(crate) type Scored = (Bytes, f64);
 
 /// The members of a range of indexes.
 pub(super) fn members_of(set: &SortedSet<'_>, range: Range<u64>) -> storage::Result<Vec<Scored>> {
@@ -49,11 +49,7 @@ pub(super) fn sort(members: &mut [Scored]) {
 }
 
 /// Stores members, all different, in place of whatever a key holds, and says how many they are.
-pub(in crate::commands) fn store(
-    txn: &mut Txn<'_>,
-    key: &[u8],
-    mut members: Vec<Scored>,
-) -> Result<Reply> {
+pub(crate) fn store(txn: &mut Txn<'_>, key: &[u8], mut members: Vec<Scored>) -> Result<Reply> {
     sort(&mut members);
     txn.delete(key)?;
     if !members.is_empty() {

@@ -8,9 +8,9 @@ use resp::{ReplyError, number};
 use storage::SortedSet;
 
 use super::members::Scored;
-use crate::commands::Args;
-use crate::commands::elements::between;
-use crate::commands::errors::refuse;
+use crate::Args;
+use crate::elements::between;
+use crate::errors::refuse;
 
 /// What the ends of a part are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,8 +5,8 @@ use resp::{Reply, ReplyError};
 use storage::Txn;
 
 use super::members::{Scored, members_of, remove, reply};
-use crate::commands::errors::refuse;
-use crate::commands::{Args, Block, Parse, Result, Wait, Want, Write, blocking};
+use crate::errors::refuse;
+use crate::{Args, Block, Parse, Result, Wait, Want, Write, blocking};
 
 /// ZPOPMIN, ZPOPMAX key [count]
 pub(super) struct Pop<const MAX: bool> {

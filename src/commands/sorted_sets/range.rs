@@ -8,8 +8,8 @@ use storage::{Txn, View};
 
 use super::members::{reply, store};
 use super::part::{By, Limit, Measure, Part, Selection};
-use crate::commands::errors::refuse;
-use crate::commands::{Args, Parse, Read, Result, Write};
+use crate::errors::refuse;
+use crate::{Args, Parse, Read, Result, Write};
 
 /// ZRANGE key start stop [BYSCORE | BYLEX] [REV] [LIMIT offset count] [WITHSCORES]
 pub(super) struct ZRange {

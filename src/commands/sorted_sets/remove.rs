@@ -8,7 +8,7 @@ use storage::Txn;
 
 use super::members::remove;
 use super::part::{Measure, Part};
-use crate::commands::{Args, Parse, Result, Write};
+use crate::{Args, Parse, Result, Write};
 
 /// ZREM key member [member ...]
 pub(super) struct ZRem {

@@ -7,7 +7,7 @@ use resp::{Reply, ReplyError};
 use storage::View;
 
 use super::part::{Measure, Part};
-use crate::commands::{Args, Parse, Read, Result};
+use crate::{Args, Parse, Read, Result};
 
 /// ZCARD key
 pub(super) struct ZCard {

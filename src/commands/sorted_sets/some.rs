@@ -5,8 +5,8 @@ use resp::{Reply, ReplyError, number};
 use storage::{Encoding, View};
 
 use super::members::reply;
-use crate::commands::elements::{ElementScan, below, choose, wanted};
-use crate::commands::{Args, Parse, Read, Result, Sample};
+use crate::elements::{ElementScan, below, choose, wanted};
+use crate::{Args, Parse, Read, Result, Sample};
 
 /// ZRANDMEMBER key [count [WITHSCORES]]
 pub(super) struct ZRandMember {

@@ -6,8 +6,8 @@ use storage::{StreamId, Txn};
 
 use super::ids::{self, NewId};
 use super::trim::{Options, Trim};
-use crate::commands::errors::refuse;
-use crate::commands::{Args, Parse, Result, Write};
+use crate::errors::refuse;
+use crate::{Args, Parse, Result, Write};
 
 /// XADD key [NOMKSTREAM] [MAXLEN | MINID [= | ~] threshold [LIMIT count]] * | id field value [field value ...]
 pub(super) struct XAdd {

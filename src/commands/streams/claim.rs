@@ -5,8 +5,8 @@ use resp::{Reply, ReplyError};
 use storage::{Consumer, Group, Millis, Pending, StreamId, StreamMut, Txn};
 
 use super::{groups, ids};
-use crate::commands::errors::refuse;
-use crate::commands::{Args, Parse, Result, Write};
+use crate::errors::refuse;
+use crate::{Args, Parse, Result, Write};
 
 /// So many entries are looked at for each that XAUTOCLAIM may return.
 const LOOKS_PER_ENTRY: u64 = 10;

@@ -5,7 +5,7 @@ use resp::{Reply, ReplyError};
 use storage::{StreamId, Txn};
 
 use super::ids;
-use crate::commands::{Args, Parse, Result, Write};
+use crate::{Args, Parse, Result, Write};
 
 /// XDEL key id [id ...]
 pub(super) struct XDel {

@@ -7,9 +7,9 @@ use storage::{Group, Stream, StreamId};
 use super::add::XAdd;
 use super::read::Options;
 use super::{groups, ids};
-use crate::commands::effects::{Done, Effects};
-use crate::commands::export::Requests;
-use crate::commands::{Args, Parse, Result};
+use crate::effects::{Done, Effects};
+use crate::export::Requests;
+use crate::{Args, Parse, Result};
 
 /// XADD: with the id that it has given.
 pub fn added(done: &Done<'_>, out: &mut Effects) -> Result<()> {

@@ -5,8 +5,8 @@ use resp::{Reply, ReplyError};
 use storage::{Stream, StreamId, StreamMut, Txn};
 
 use super::{groups, ids};
-use crate::commands::errors::refuse;
-use crate::commands::{Args, Parse, Result, Write};
+use crate::errors::refuse;
+use crate::{Args, Parse, Result, Write};
 
 /// The names of a stream and a group.
 struct Names {

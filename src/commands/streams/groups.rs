@@ -5,8 +5,8 @@ use resp::ReplyError;
 use storage::{Consumer, Group, Millis, Stream, StreamMut};
 
 use super::ids::shown;
-use crate::commands::Result;
-use crate::commands::errors::refuse;
+use crate::Result;
+use crate::errors::refuse;
 
 /// The group of that name.
 ///

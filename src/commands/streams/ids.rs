@@ -4,8 +4,8 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError};
 use storage::{Fields, Millis, StreamId};
 
-use crate::commands::Args;
-use crate::commands::errors::refuse;
+use crate::Args;
+use crate::errors::refuse;
 
 /// An id as `ms-seq`, or as `ms` alone: then `seq` belongs to it.
 pub(super) fn id(word: &[u8], seq: u64) -> Result<StreamId, ReplyError> {

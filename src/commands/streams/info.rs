@@ -8,7 +8,7 @@ use storage::{Consumer, Group, Millis, Pending, Stream, StreamId, View};
 
 use super::progress::Progress;
 use super::{groups, ids, pending};
-use crate::commands::{Args, Parse, Read, Result};
+use crate::{Args, Parse, Read, Result};
 
 /// How many entries and pending ones FULL shows unless told otherwise.
 const COUNT: u64 = 10;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError};
 use storage::View;
 
-use crate::commands::{Args, Parse, Read, Result};
+use crate::{Args, Parse, Read, Result};
 
 /// XLEN key
 pub(super) struct XLen {

@@ -7,7 +7,7 @@ use resp::{Reply, ReplyError, ReplyWriter, number};
 use storage::{Consumer, Group, Millis, Pending, Stream, StreamId, View};
 
 use super::{groups, ids};
-use crate::commands::{Args, Parse, Read, Result};
+use crate::{Args, Parse, Read, Result};
 
 /// So many entries are looked at in one go, at most.
 const AT_ONCE: u64 = 1000;

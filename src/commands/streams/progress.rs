@@ -6,10 +6,10 @@
 
 use storage::{Group, Stream, StreamFacts, StreamId};
 
-use crate::commands::Result;
+use crate::Result;
 
 /// What a stream tells about the place of an id in it.
-pub(in crate::commands) struct Progress {
+pub(crate) struct Progress {
     facts: StreamFacts,
     len: u64,
     /// The least id, if there is no entry.

@@ -7,7 +7,7 @@ use resp::{Reply, ReplyError, ReplyWriter};
 use storage::{Stream, StreamId, View};
 
 use super::ids;
-use crate::commands::{Args, Parse, Read, Result};
+use crate::{Args, Parse, Read, Result};
 
 /// XRANGE key start end [COUNT count], and XREVRANGE, which names the end first and begins there.
 pub(super) struct Range<const REVERSE: bool> {

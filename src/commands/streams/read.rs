@@ -7,8 +7,8 @@ use resp::{Reply, ReplyError, ReplyWriter};
 use storage::{Stream, StreamId, View};
 
 use super::ids;
-use crate::commands::errors::refuse;
-use crate::commands::{Args, Block, Parse, Read, Result, Wait, Want};
+use crate::errors::refuse;
+use crate::{Args, Block, Parse, Read, Result, Wait, Want};
 
 /// What may be said before STREAMS, and what follows it.
 #[derive(Default)]

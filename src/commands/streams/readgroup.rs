@@ -9,8 +9,8 @@ use storage::{Consumer, Fields, Group, StreamId, StreamMut, Txn, View};
 use super::progress::Progress;
 use super::read::{Options, reply};
 use super::{groups, ids};
-use crate::commands::errors::refuse;
-use crate::commands::{Args, Block, Parse, Result, Wait, Want, Write};
+use crate::errors::refuse;
+use crate::{Args, Block, Parse, Result, Wait, Want, Write};
 
 /// XREADGROUP GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]
 pub(super) struct XReadGroup {

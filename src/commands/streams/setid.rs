@@ -5,8 +5,8 @@ use resp::{Reply, ReplyError};
 use storage::{Stream, StreamFacts, StreamId, Txn};
 
 use super::ids;
-use crate::commands::errors::refuse;
-use crate::commands::{Args, Parse, Result, Write};
+use crate::errors::refuse;
+use crate::{Args, Parse, Result, Write};
 
 /// XSETID key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]
 pub(super) struct XSetId {

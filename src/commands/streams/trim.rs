@@ -10,8 +10,8 @@ use resp::{Reply, ReplyError};
 use storage::{StreamId, StreamMut, Txn};
 
 use super::ids;
-use crate::commands::errors::refuse;
-use crate::commands::{Args, Parse, Result, Write};
+use crate::errors::refuse;
+use crate::{Args, Parse, Result, Write};
 
 /// So many nodes go at a time, unless LIMIT says something else.
 const NODES_AT_ONCE: u64 = 100;

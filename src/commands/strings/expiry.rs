@@ -4,18 +4,18 @@ use bytes::Bytes;
 use resp::{ReplyError, number};
 use storage::Millis;
 
-use crate::commands::Args;
+use crate::Args;
 
 /// How a time is counted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::commands) enum Unit {
+pub(crate) enum Unit {
     Seconds,
     Millis,
 }
 
 /// Where a time is counted from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::commands) enum Origin {
+pub(crate) enum Origin {
     /// The moment the command is applied, by log time.
     Now,
     /// 1970.
@@ -23,11 +23,11 @@ pub(in crate::commands) enum Origin {
 }
 
 /// Fields of hashes have no later deadline, in Redis as here.
-pub(in crate::commands) const FIELD_DEADLINE_MAX: Millis = (1 << 46) - 1;
+pub(crate) const FIELD_DEADLINE_MAX: Millis = (1 << 46) - 1;
 
 /// A time at which a key or a field shall expire, not yet made absolute.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::commands) struct Expiry {
+pub(crate) struct Expiry {
     /// What to call the command in a refusal.
     pub command: &'static str,
     pub amount: i64,
@@ -79,7 +79,7 @@ impl Expiry {
 /// `EX seconds` or one of its likes, found among options but not judged yet: syntax errors come
 /// before bad numbers.
 #[derive(Debug, Clone)]
-pub(in crate::commands) struct ExpiryOption {
+pub(crate) struct ExpiryOption {
     pub unit: Unit,
     pub origin: Origin,
     pub amount: Bytes,

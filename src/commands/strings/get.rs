@@ -6,7 +6,7 @@ use storage::{Txn, View};
 
 use super::expiry::ExpiryOption;
 use super::range::give_string;
-use crate::commands::{Args, Parse, Read, Result, Write};
+use crate::{Args, Parse, Read, Result, Write};
 
 /// GET key
 pub(super) struct Get {

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError, number};
 use storage::Txn;
 
-use crate::commands::{Args, Parse, Result, Write};
+use crate::{Args, Parse, Result, Write};
 
 /// INCR key, DECR key
 pub(super) struct Step<const BY: i64> {

@@ -5,7 +5,7 @@ use resp::number::LongDouble;
 use resp::{Reply, ReplyError};
 use storage::Txn;
 
-use crate::commands::{Args, Parse, Result, Write};
+use crate::{Args, Parse, Result, Write};
 
 /// INCRBYFLOAT key increment
 pub(super) struct IncrByFloat {
@@ -36,7 +36,7 @@ impl Write for IncrByFloat {
 
 /// What it costs to read or to write a number of so many digits: as much as to multiply two of them. An
 /// exponent stands for digits that are computed.
-pub(in crate::commands) fn float_cost(text: &[u8]) -> u64 {
+pub(crate) fn float_cost(text: &[u8]) -> u64 {
     /// A larger one makes no number, which is told without computing.
     const EXPONENT_MAX: u64 = 10_000;
     let exponent = text

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError};
 use storage::{STRING_BYTES_MAX, View};
 
-use crate::commands::{Args, Parse, Read, Result};
+use crate::{Args, Parse, Read, Result};
 
 /// What it costs to compare one byte with one other, in [`storage::Steps`].
 const CELL_STEPS: u64 = 8;

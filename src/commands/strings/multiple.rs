@@ -5,7 +5,7 @@ use resp::{Reply, ReplyError, ReplyWriter};
 use storage::{PREFETCHED_MAX, Txn, View};
 
 use super::range::give_string;
-use crate::commands::{Args, Parse, Read, Result, Write};
+use crate::{Args, Parse, Read, Result, Write};
 
 /// MGET key [key ...]
 pub(super) struct MGet {
@@ -96,7 +96,7 @@ impl Write for MSetNx {
 }
 
 /// All that is left, in twos.
-pub(in crate::commands) fn pairs(args: &mut Args<'_>) -> Result<Vec<(Bytes, Bytes)>, ReplyError> {
+pub(crate) fn pairs(args: &mut Args<'_>) -> Result<Vec<(Bytes, Bytes)>, ReplyError> {
     if !args.len().is_multiple_of(2) {
         return Err(ReplyError::arity(args.command().name));
     }

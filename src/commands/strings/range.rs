@@ -6,7 +6,7 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError, ReplyWriter};
 use storage::{LongString, View};
 
-use crate::commands::{Args, Parse, Read, Result};
+use crate::{Args, Parse, Read, Result};
 
 /// GETRANGE key start end
 pub(super) struct GetRange {
@@ -62,13 +62,13 @@ fn give_range(string: &LongString<'_>, range: Range<u64>, out: &mut ReplyWriter<
 
 /// The part of something `len` long that lies between `start` and `end`, both included, both
 /// counted from the end when negative.
-pub(in crate::commands) fn positions(start: i64, end: i64, len: u64) -> Range<u64> {
+pub(crate) fn positions(start: i64, end: i64, len: u64) -> Range<u64> {
     if start < 0 && end < 0 && start > end { 0..0 } else { clamped(start, end, len) }
 }
 
 /// As [`positions`], but what lies before the start is cut to the first one before it is compared:
 /// a range from -5 to -9 of something short is its first element.
-pub(in crate::commands) fn clamped(start: i64, end: i64, len: u64) -> Range<u64> {
+pub(crate) fn clamped(start: i64, end: i64, len: u64) -> Range<u64> {
     let from_start = |at: i64| match u64::try_from(at) {
         Ok(at) => at,
         Err(_) => len.saturating_sub(at.unsigned_abs()),

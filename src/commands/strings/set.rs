@@ -5,8 +5,8 @@ use resp::{Reply, ReplyError};
 use storage::Txn;
 
 use super::expiry::{Expiry, ExpiryOption, Origin, Unit};
-use crate::commands::pika::{EQUAL, compare};
-use crate::commands::{Args, Parse, Result, SESSIONS_LEVEL, Write};
+use crate::pika::{EQUAL, compare};
+use crate::{Args, Parse, Result, SESSIONS_LEVEL, Write};
 
 /// SET key value [NX | XX | VX expected | IFGT token | IFGE token] [GET]
 /// [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]

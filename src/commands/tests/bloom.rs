@@ -7,7 +7,7 @@ use resp::Reply;
 
 use super::Keyspace;
 use super::keyspace::words;
-use crate::commands::run;
+use crate::run;
 
 /// Of how many of these items a command says yes.
 fn count(keyspace: &mut Keyspace, command: &str, items: Range<u32>) -> usize {

@@ -4,8 +4,8 @@ use resp::Reply;
 use storage::Txn;
 
 use super::Keyspace;
-use crate::commands::modules::Dumped;
-use crate::commands::{Result, bloom, count_min};
+use crate::modules::Dumped;
+use crate::{Result, bloom, count_min};
 
 /// A collection of each kind, with so many elements in no particular order.
 fn fill(txn: &mut Txn<'_>, len: u64) -> Result<Reply> {

@@ -8,7 +8,7 @@ use resp::{Protocol, Reply, ReplyDecoder, ReplyError, ReplyWriter};
 use storage::{Millis, Options, Shared, Store, Touched};
 use tempfile::TempDir;
 
-use crate::commands::{Command, Error, Handler, Result, SessionVerb, resolve, run};
+use crate::{Command, Error, Handler, Result, SessionVerb, resolve, run};
 
 pub struct Keyspace {
     store: Arc<Store>,
@@ -72,7 +72,7 @@ impl Keyspace {
 
     fn select(&mut self, command: &'static Command, request: &[Bytes]) -> Reply {
         let Handler::Session(verb) = command.handler else { unreachable!("checked above") };
-        match verb.parse(&mut crate::commands::Args::new(command, request)) {
+        match verb.parse(&mut crate::Args::new(command, request)) {
             Ok(SessionVerb::Select(db)) => {
                 self.db = db;
                 Reply::OK

@@ -4,7 +4,7 @@ use resp::Reply;
 
 use super::Keyspace;
 use super::keyspace::words;
-use crate::commands::{find, run};
+use crate::{find, run};
 
 /// Every command of Pika 4.
 const NAMES: &str = "

@@ -5,7 +5,7 @@ use resp::ReplyError;
 
 use super::Keyspace;
 use super::keyspace::{heard, refusal, words};
-use crate::commands::{
+use crate::{
     AdminVerb, Args, Command, FEATURE_LEVEL, Group, Handler, Hints, all, by_id, feature_level,
     lookup, lookup_path, names, resolve, run,
 };

@@ -5,7 +5,7 @@ use resp::Reply;
 
 use super::Keyspace;
 use super::keyspace::refusal;
-use crate::commands::run;
+use crate::run;
 
 /// A script of 100 KB, also as bytecode.
 fn script(number: usize) -> Bytes {

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use storage::Millis;
 
-use crate::clock;
-use crate::migrate::connection::{SILENCE_MAX, broken, closed};
-use crate::migrate::server::{Server, array, strange, unsigned};
-use crate::migrate::{Connection, Endpoint};
+use crate::connection::{SILENCE_MAX, broken, closed};
+use crate::server::{Server, array, strange, unsigned};
+use crate::{Connection, Endpoint};
+use talus_base::clock;
 
 /// While nothing comes, so often the master hears from its replica, which looks whether it is still wanted.
 const TICK: Duration = Duration::from_millis(250);

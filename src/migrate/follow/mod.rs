@@ -21,9 +21,9 @@ use storage::Millis;
 use super::commands::{Commands, Unit, unknown};
 use super::requests::{self, BATCH_WEIGHT, InPlace};
 use super::{Progress, Source, import, invalid};
-use crate::commands::follow::{Follow, OUTDATED};
-use crate::commands::rdb::{self, Record};
 use link::{Answer, End, Link};
+use talus_commands::follow::{Follow, OUTDATED};
+use talus_commands::rdb::{self, Record};
 
 /// Before a step is proposed again.
 const PAUSE: Duration = Duration::from_millis(200);

@@ -22,10 +22,10 @@ use futures::{StreamExt, stream};
 use raft::{ClusterId, Committed, NodeId, ShardId};
 use tokio::time::{MissedTickBehavior, timeout};
 
-use crate::backup::{Error, Location, Repository, Result, SEGMENT_BYTES, Span};
-use crate::clock::wall_clock_ms;
-use crate::identity::Roster;
-use crate::server::{Replica, Server, Shards};
+use talus_backup::{Error, Location, Repository, Result, SEGMENT_BYTES, Span};
+use talus_base::clock::wall_clock_ms;
+use talus_base::identity::Roster;
+use talus_server::{Replica, Server, Shards};
 
 /// Between two rounds of a leader; the others take part in every other one.
 const PERIOD: Duration = Duration::from_secs(2);

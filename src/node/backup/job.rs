@@ -14,17 +14,17 @@ use raft::NodeId;
 use storage::SLOTS;
 
 use super::parts::{Worker, delegate};
-use crate::admin::{Code, Refusal};
-use crate::backup::{BackupId, Draft, Job, Part, Phase, Result, Task};
-use crate::clock::wall_clock_ms;
-use crate::node::orders::Order;
-use crate::server::Server;
+use crate::api::orders::Order;
+use talus_admin::{Code, Refusal};
+use talus_backup::{BackupId, Draft, Job, Part, Phase, Result, Task};
+use talus_base::clock::wall_clock_ms;
+use talus_server::Server;
 
 /// So many parts are asked for at a time. Each node works on one.
 const PARTS_MAX: usize = 16;
 
 /// Begins a job, which goes on by itself.
-pub(in crate::node) fn begin(server: &Arc<Server>, task: Task) -> Result<Job, Refusal> {
+pub(crate) fn begin(server: &Arc<Server>, task: Task) -> Result<Job, Refusal> {
     let own = Worker::new(server)?;
     let (node, mut current) = (own.system.identity.node, server.backups.job.lock());
     if current.as_ref().is_some_and(|(job, _)| job.is_running()) {

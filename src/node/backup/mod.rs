@@ -19,14 +19,14 @@ use std::time::{Duration, Instant};
 use futures::future::join_all;
 use raft::{NodeId, ShardId, Status};
 
-use super::orders::{self, Order};
-use crate::admin::backup::{BackupView, Interval};
-use crate::admin::{Code, Done, Refusal};
-use crate::backup::{self, Job, Known, Location, Repository, Schedule, Task};
-use crate::cli::Failure;
-use crate::clock::{now, wall_clock_ms};
-use crate::config::Config;
-use crate::server::Server;
+use crate::api::orders::{self, Order};
+use talus_admin::backup::{BackupView, Interval};
+use talus_admin::failure::Failure;
+use talus_admin::{Code, Done, Refusal};
+use talus_backup::{Job, Known, Location, Repository, Schedule, Task};
+use talus_base::clock::{now, wall_clock_ms};
+use talus_base::config::Config;
+use talus_server::Server;
 
 /// Between two looks at the location at most.
 const LOOK_PERIOD: Duration = Duration::from_secs(60);
@@ -83,7 +83,7 @@ async fn keep_schedule(server: Arc<Server>, location: Location) {
 }
 
 /// Brings up to date what is known of the location.
-async fn look(server: &Server, location: &Location) -> backup::Result<Known> {
+async fn look(server: &Server, location: &Location) -> talus_backup::Result<Known> {
     let repository = location.of(server.replica.load().identity.cluster());
     let archive = repository.archive(ShardId::SYSTEM);
     let backups = async {
@@ -165,7 +165,7 @@ pub(super) async fn set_schedule(server: &Server, interval: Interval) -> Result<
 
 fn own_location(server: &Server) -> Result<&Location, Refusal> {
     let replica = server.replica.load();
-    super::backend::stay(&replica)?;
+    crate::api::backend::stay(&replica)?;
     server.backups.location.get().ok_or_else(|| {
         let text = format!("node {} has no location for backups", replica.identity.node);
         Refusal::new(Code::Conflict, text).help("start all nodes with the same --backup-location")

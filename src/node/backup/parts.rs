@@ -17,16 +17,16 @@ use serde::de::DeserializeOwned;
 use tokio::time::sleep;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::admin::{Code, Refusal};
-use crate::backup::{BackupId, Checkpoint, Draft, Error, Meter, Part, Repository, Result};
-use crate::clock::now;
-use crate::config::Disk;
-use crate::config::value::Bytes;
-use crate::node::orders::{self, Order};
-use crate::server::{Replica, Server};
+use crate::api::orders::{self, Order};
+use talus_admin::{Code, Refusal};
+use talus_backup::{BackupId, Checkpoint, Draft, Error, Meter, Part, Repository, Result};
+use talus_base::clock::now;
+use talus_base::config::Disk;
+use talus_base::config::value::Bytes;
+use talus_server::{Replica, Server};
 
 /// How long a node that answers its probes may take over a part.
-pub(in crate::node) const PART_MAX: Duration = Duration::from_secs(24 * 3600);
+pub(crate) const PART_MAX: Duration = Duration::from_secs(24 * 3600);
 /// How long a node may be silent, or a shard have nobody to copy it. No election and no birth takes so long.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// Between two looks at what is waited for.
@@ -81,11 +81,7 @@ async fn ask<T: DeserializeOwned>(server: &Arc<Server>, node: NodeId, order: Ord
 }
 
 /// Writes the part of the shard that begins at a slot, if this node has a replica of it.
-pub(in crate::node) async fn write(
-    server: &Arc<Server>,
-    draft: Draft,
-    first: u16,
-) -> Outcome<Part> {
+pub(crate) async fn write(server: &Arc<Server>, draft: Draft, first: u16) -> Outcome<Part> {
     let route = server.shards.load().route_of(first);
     let replica = route.serving().filter(|_| route.shard == ShardId::from_slot(first));
     let replica = replica.ok_or_else(|| Refusal::new(Code::NotFound, "no replica is here"))?;
@@ -102,7 +98,7 @@ pub(in crate::node) async fn write(
 }
 
 /// Restores that part.
-pub(in crate::node) async fn verify(server: &Arc<Server>, id: BackupId, first: u16) -> Outcome<()> {
+pub(crate) async fn verify(server: &Arc<Server>, id: BackupId, first: u16) -> Outcome<()> {
     let worker = Worker::new(server)?;
     to_the_end(async move {
         let parts = worker.repository.parts(id).await?;

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raft::NodeId;
 
-use crate::server::shards::map::{Map, Move};
+use talus_server::shards::map::{Map, Move};
 
 /// What a slot weighs beside its data: requests, too, are spread by slot.
 const SLOT_BYTES: u64 = 16 << 10;
@@ -234,7 +234,7 @@ pub fn splits(firsts: &BTreeSet<u16>, count: usize) -> BTreeSet<u16> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::shards::map::Row;
+    use talus_server::shards::map::Row;
 
     /// Equal shards, all on the same nodes.
     fn map(shards: u16, voters: &[NodeId]) -> Map {

@@ -21,15 +21,15 @@ use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::operator::UNLED_MAX;
 use super::{PERIOD, rules};
-use crate::clock::now;
-use crate::config::Live;
-use crate::fault::fatal;
-use crate::identity::{Listed, Roster};
-use crate::keyspace::{Current, Home, Keyspace};
-use crate::node::parts::{Packers, store_options};
-use crate::server::shards::map::Row;
-use crate::server::shards::{Jobs, Route};
-use crate::server::{Allocator, Replica, Shards};
+use crate::lifecycle::parts::{Packers, store_options};
+use talus_base::clock::now;
+use talus_base::config::Live;
+use talus_base::fault::fatal;
+use talus_base::identity::{Listed, Roster};
+use talus_replication::keyspace::{Current, Home, Keyspace};
+use talus_server::shards::map::Row;
+use talus_server::shards::{Jobs, Route};
+use talus_server::{Allocator, Replica, Shards};
 
 /// How long consensus may take to come to rest.
 const CLOSE_MAX: Duration = Duration::from_secs(10);
@@ -285,7 +285,7 @@ impl Host {
     fn home(&self, dir: PathBuf) -> Home {
         let stores = self.roster.running().len().clamp(1, SLOTS.into());
         let options = storage::Options { stores, ..store_options(&self.live.config()) };
-        crate::config::files::provide_for_stores(&self.live.config(), stores);
+        talus_base::config::files::provide_for_stores(&self.live.config(), stores);
         Home::new(dir, options, self.shared.clone())
     }
 

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use raft::Room;
 
-use crate::clock::now;
-use crate::fault::fatal;
-use crate::identity::Roster;
-use crate::server::{Replica, Server, Shards};
+use talus_base::clock::now;
+use talus_base::fault::fatal;
+use talus_base::identity::Roster;
+use talus_server::{Replica, Server, Shards};
 
 /// A change of the setting is noticed in this time.
 const PAUSE_MAX: Duration = Duration::from_secs(1);

@@ -14,11 +14,11 @@ use resp::Reply;
 
 use super::rules::{self, Change};
 use super::{PERIOD, catch_up};
-use crate::fault::fatal;
-use crate::keyspace::{shard, split, users};
-use crate::server::shards::Jobs;
-use crate::server::shards::map::{Map, Move, Row};
-use crate::server::{Replica, Server, Shards};
+use talus_base::fault::fatal;
+use talus_replication::keyspace::{shard, split, users};
+use talus_server::shards::Jobs;
+use talus_server::shards::map::{Map, Move, Row};
+use talus_server::{Replica, Server, Shards};
 
 /// How long a snapshot for a new replica may take.
 const SNAPSHOT_MAX: Duration = Duration::from_secs(600);

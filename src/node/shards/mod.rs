@@ -23,11 +23,11 @@ use std::time::Duration;
 
 use resp::Reply;
 
-use crate::admin::{Code, Refusal};
-use crate::keyspace::shard;
-use crate::server::shards::map::{PLAN, Plan};
-use crate::server::{Server, Shards};
 pub(super) use host::Host;
+use talus_admin::{Code, Refusal};
+use talus_replication::keyspace::shard;
+use talus_server::shards::map::{PLAN, Plan};
+use talus_server::{Server, Shards};
 
 /// Between two looks at what is to be done.
 const PERIOD: Duration = Duration::from_millis(100);
@@ -39,7 +39,7 @@ pub(super) fn start(server: &Arc<Server>) {
     tokio::spawn(idle::run(Arc::clone(server)));
     tokio::spawn(lead::run(Arc::clone(server)));
     tokio::spawn(planner::run(Arc::clone(server)));
-    tokio::spawn(crate::server::shards::listen_regularly(Arc::clone(server)));
+    tokio::spawn(talus_server::shards::listen_regularly(Arc::clone(server)));
 }
 
 /// Reads the latest state of the system shard.

@@ -7,13 +7,13 @@ use raft::{NodeId, node_of};
 use storage::SLOTS;
 
 use super::{PERIOD, balance, catch_up, change_plan, planner};
-use crate::admin::shards::{Reshard, ShardView, ShardsView};
-use crate::admin::{Code, Done, Refusal};
-use crate::clock::now;
-use crate::commands::{SHARDS_LEVEL, follow};
-use crate::server::shards::map::{Map, Move, Plan, Row};
-use crate::server::shards::survey::Seen;
-use crate::server::{Server, Shards};
+use talus_admin::shards::{Reshard, ShardView, ShardsView};
+use talus_admin::{Code, Done, Refusal};
+use talus_base::clock::now;
+use talus_commands::{SHARDS_LEVEL, follow};
+use talus_server::shards::map::{Map, Move, Plan, Row};
+use talus_server::shards::survey::Seen;
+use talus_server::{Server, Shards};
 
 /// A cluster has no more.
 pub const SHARDS_MAX: usize = 1024;

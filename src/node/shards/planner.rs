@@ -9,9 +9,9 @@ use raft::{NodeId, Status, VOTERS_MAX};
 use super::balance::{self, Layout};
 use super::operator::{SHARDS_MAX, check_splittable};
 use super::{PERIOD, change_plan};
-use crate::config::Config;
-use crate::server::shards::map::{Map, Move, Plan, Row};
-use crate::server::{Server, Shards};
+use talus_base::config::Config;
+use talus_server::shards::map::{Map, Move, Plan, Row};
+use talus_server::{Server, Shards};
 
 /// A node that has not answered for so long gets no replica, and a move to it is given up.
 const AWAY_AFTER: Duration = Duration::from_secs(10);

@@ -13,11 +13,11 @@ use std::sync::Arc;
 use raft::{Consensus, NodeId, ShardId, Status, node_of};
 use storage::{SLOTS, Store};
 
-use crate::fault::fatal;
-use crate::identity::{Listed, Roster};
-use crate::keyspace::Keyspace;
-use crate::keyspace::shard::Common;
-use crate::server::shards::map::{Map, Move, Row};
+use talus_base::fault::fatal;
+use talus_base::identity::{Listed, Roster};
+use talus_replication::keyspace::Keyspace;
+use talus_replication::keyspace::shard::Common;
+use talus_server::shards::map::{Map, Move, Row};
 
 /// A size is told anew when it has changed by so many bytes, and by a quarter.
 const BYTES_TOLD_MIN: u64 = 1 << 20;

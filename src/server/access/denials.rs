@@ -8,8 +8,8 @@ use parking_lot::Mutex;
 use resp::Reply;
 
 use crate::clients::Client;
-use crate::clock::wall_clock_ms;
-use crate::commands::acl::{Context, Denial};
+use talus_base::clock::wall_clock_ms;
+use talus_commands::acl::{Context, Denial};
 
 /// As in Redis, a denial is counted with an equal one among so many of the last …
 const GROUPED_AMONG: usize = 10;

@@ -13,10 +13,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use resp::{Reply, ReplyError};
 
-use crate::commands::acl::AclVerb;
-use crate::commands::verbs::{AdminVerb, ClusterVerb, Question, SentinelVerb, TrackingVerb};
-use crate::server::{Client, Server, now, reads};
 use crate::session::Plan;
+use crate::{Client, Server, now, read};
+use talus_commands::acl::AclVerb;
+use talus_commands::verbs::{AdminVerb, ClusterVerb, Question, SentinelVerb, TrackingVerb};
 
 /// By which users a request may be allowed.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -86,7 +86,7 @@ impl Need {
 impl Server {
     /// Turns the plan of a request into a refusal, unless users that are new enough allow it. If they do, returns how
     /// long they were waited for: as with a login, that is not the time of the request.
-    pub(in crate::server) async fn recheck_plan(
+    pub(crate) async fn recheck_plan(
         &self,
         client: &Client,
         request: &[Bytes],
@@ -111,7 +111,7 @@ impl Server {
         request: &[Bytes],
     ) -> Result<(), ReplyError> {
         if need == Need::Latest {
-            reads::barrier(&self.replica.load_full()).await?;
+            read::barrier(&self.replica.load_full()).await?;
         } else if !self.try_to_catch_up().await {
             return Ok(());
         }

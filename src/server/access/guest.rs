@@ -13,11 +13,11 @@ use resp::{Reply, ReplyDecoder, ReplyError, Request};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
 
-use crate::commands::SessionVerb;
-use crate::server::Server;
-use crate::server::connection::Connection;
-use crate::server::listener::refusal;
+use crate::Server;
+use crate::connection::Connection;
+use crate::connection::listener::refusal;
 use crate::session::Gatekeeper;
+use talus_commands::SessionVerb;
 
 /// The caller's end of the connection, which ends when this is dropped.
 pub struct Guest {

@@ -6,10 +6,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use resp::ReplyError;
 
-use crate::commands;
-use crate::commands::acl::{Context, Denial, User};
-use crate::server::{Client, Server, reads};
 use crate::session::Gatekeeper;
+use crate::{Client, Server, read};
+use talus_commands::acl::{Context, Denial, User};
 
 impl Server {
     /// A client for somebody who is to read data: as the user whose name and password are given, or without any as a
@@ -27,7 +26,7 @@ impl Server {
         if let Some(login) = login {
             client.login.begin(self.vouch(address, login, request, true).await?);
         } else {
-            reads::barrier(&self.replica.load_full()).await?;
+            read::barrier(&self.replica.load_full()).await?;
             if self.requires_password() {
                 return Err(ReplyError::WrongPass);
             }
@@ -48,7 +47,7 @@ impl Server {
         needs_latest: bool,
     ) -> Result<Arc<User>, ReplyError> {
         if needs_latest {
-            reads::barrier(&self.replica.load_full()).await?;
+            read::barrier(&self.replica.load_full()).await?;
         } else {
             self.try_to_catch_up().await;
         }
@@ -62,7 +61,7 @@ impl Server {
             !credentials.is_nopass() && credentials.admit(password)
         });
         let user = user.ok_or(ReplyError::WrongPass).inspect_err(|_| note(&Denial::Auth))?;
-        let checked = user.check(commands::find(request)?, request);
+        let checked = user.check(talus_commands::find(request)?, request);
         checked.inspect_err(note).map(|()| Arc::clone(user)).map_err(|denial| denial.error(name))
     }
 }

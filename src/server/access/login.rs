@@ -7,11 +7,11 @@ use resp::{ReplyError, Request};
 use tokio::time::timeout;
 
 use super::throttle::Turn;
-use crate::commands::acl::DEFAULT_USER;
-use crate::commands::{Args, Command, Handler, SessionVerb};
-use crate::server::connection::Connection;
-use crate::server::{Client, Server, reads};
+use crate::connection::Connection;
 use crate::session::Plan;
+use crate::{Client, Server, read};
+use talus_commands::acl::DEFAULT_USER;
+use talus_commands::{Args, Command, Handler, SessionVerb};
 
 /// For so long a login waits for the latest users. Then it goes by those of this node: an operator must be able to
 /// look at a node that has no quorum.
@@ -19,7 +19,7 @@ const CATCH_UP_MAX: Duration = Duration::from_secs(1);
 
 impl Connection {
     /// Plans a request that may log in, or that is the first since users have changed.
-    pub(in crate::server) async fn plan_by_latest_user(
+    pub(crate) async fn plan_by_latest_user(
         &mut self,
         command: &'static Command,
         request: Request,
@@ -56,7 +56,7 @@ impl Connection {
 impl Server {
     /// Waits until the password in a request may be looked at, if there is one. Returns whether this node is known to
     /// have the latest users, and what is to be held until the password has been looked at.
-    pub(in crate::server) async fn before_login(
+    pub(crate) async fn before_login(
         &self,
         client: &Client,
         command: &'static Command,
@@ -72,7 +72,7 @@ impl Server {
     /// Waits a moment for the latest users. Returns whether this node has them.
     pub(super) async fn try_to_catch_up(&self) -> bool {
         let replica = self.replica.load_full();
-        matches!(timeout(CATCH_UP_MAX, reads::barrier(&replica)).await, Ok(Ok(())))
+        matches!(timeout(CATCH_UP_MAX, read::barrier(&replica)).await, Ok(Ok(())))
     }
 }
 

@@ -23,13 +23,14 @@ use arc_swap::ArcSwap;
 use tokio::sync::{Mutex, watch};
 use tokio::task::coop;
 
-use super::{Client, Server, reads};
-use crate::commands::acl::{Caller, Context, Denial, User, Users};
-use crate::config::Live;
+use super::{Client, Server};
+use crate::read;
 use crate::session::Gatekeeper;
-use crate::telemetry::Metrics;
 use denials::Denials;
 pub use guest::Guest;
+use talus_base::config::Live;
+use talus_base::telemetry::Metrics;
+use talus_commands::acl::{Caller, Context, Denial, User, Users};
 use throttle::Throttle;
 
 /// Changes of users are flushed to the store's files no more often.
@@ -153,7 +154,7 @@ impl Server {
 
     /// Returns when every change of users that was acknowledged holds here, unless there is no quorum.
     pub async fn catch_up_with_users(&self) {
-        if reads::barrier(&self.replica.load_full()).await.is_ok() {
+        if read::barrier(&self.replica.load_full()).await.is_ok() {
             self.enforce_all().await;
         }
     }

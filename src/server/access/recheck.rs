@@ -1,7 +1,7 @@
 //! Requests whose user has changed since their session checked them.
 //!
 //! A read finds that out behind its barrier. A write finds it out in the log, which refuses it
-//! ([`crate::keyspace::users`]). Both are checked again, and go on if they are still allowed.
+//! ([`talus_replication::keyspace::users`]). Both are checked again, and go on if they are still allowed.
 //!
 //! Invariants
 //! * No data is read or written by a permission whose end was acknowledged before the request came. But
@@ -15,11 +15,10 @@ use bytes::Bytes;
 use proto::log::v1::Item;
 use resp::{Reply, ReplyError};
 
-use crate::commands;
-use crate::commands::acl::{Context, User};
-use crate::config::Consistency;
-use crate::keyspace::users::is_outdated;
-use crate::server::{Client, Server, reads};
+use crate::{Client, Server, read};
+use talus_base::config::Consistency;
+use talus_commands::acl::{Context, User};
+use talus_replication::keyspace::users::is_outdated;
 
 /// So often writes are sent again while their user keeps changing; then the client is told to try again.
 const RESENDS_MAX: usize = 16;
@@ -27,7 +26,7 @@ const RESENDS_MAX: usize = 16;
 impl Server {
     /// Once the state is new enough for a level: whether a client's requests were checked by its rules. If those are
     /// the latest, that confirms the login.
-    pub(in crate::server) fn confirm(&self, client: &Client, consistency: Consistency) -> bool {
+    pub(crate) fn confirm(&self, client: &Client, consistency: Consistency) -> bool {
         let is_current = self.access().is_current(client);
         if is_current && consistency.is_latest() {
             client.login.confirm();
@@ -36,7 +35,7 @@ impl Server {
     }
 
     /// Behind a barrier: the user of a client, if it may still make a request.
-    pub(in crate::server) fn recheck(
+    pub(crate) fn recheck(
         &self,
         client: &Client,
         request: &[Bytes],
@@ -45,7 +44,7 @@ impl Server {
     }
 
     /// The same once the state is new enough for a level.
-    pub(in crate::server) fn recheck_read(
+    pub(crate) fn recheck_read(
         &self,
         client: &Client,
         request: &[Bytes],
@@ -56,7 +55,7 @@ impl Server {
     }
 
     /// The same for all requests of an item.
-    pub(in crate::server) fn recheck_item(
+    pub(crate) fn recheck_item(
         &self,
         client: &Client,
         item: &Item,
@@ -81,7 +80,7 @@ impl Server {
         request: &[Bytes],
         context: Context,
     ) -> Result<(), ReplyError> {
-        user.check(commands::find(request)?, request).map_err(|denial| {
+        user.check(talus_commands::find(request)?, request).map_err(|denial| {
             self.access().note_denial(client, &user.name, &denial, context);
             denial.error(&user.name)
         })
@@ -94,7 +93,7 @@ impl Server {
     }
 
     /// Takes the replies of the log to a client's writes, and sees to those that were outdated.
-    pub(in crate::server) async fn recheck_writes(
+    pub(crate) async fn recheck_writes(
         &self,
         client: &Client,
         items: &[Item],
@@ -126,7 +125,7 @@ impl Server {
     ) -> Vec<usize> {
         let (replica, shards) = (self.replica.load_full(), self.shards.load_full());
         let latest = |()| self.user_at(client, Consistency::Linearizable);
-        let user = reads::barrier(&replica).await.and_then(latest);
+        let user = read::barrier(&replica).await.and_then(latest);
         if user.as_ref().is_ok_and(|user| places.iter().any(|at| items[*at].user == user.revision))
         {
             // It is a shard that is behind. If this fails, so does what follows.

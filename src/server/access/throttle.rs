@@ -15,7 +15,7 @@ use resp::ReplyError;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::{sleep, timeout};
 
-use crate::clock::now;
+use talus_base::clock::now;
 
 /// After so many failures attempts begin to wait …
 const FREE_FAILURES: u32 = 10;

@@ -4,8 +4,8 @@ use std::fmt::Display;
 
 use bytes::Bytes;
 
-use crate::clock::unix_micros;
-use crate::server::admin::redacted;
+use crate::node_commands::redacted;
+use talus_base::clock::unix_micros;
 
 /// A line is cut about here: other clients wait while it is written.
 const LINE_BYTES_MAX: usize = 128 << 10;

@@ -20,9 +20,9 @@ use tonic::Status;
 use tonic::transport::Channel;
 
 use crate::clients::Mailbox;
-use crate::server::limits::WRITE_BYTES;
-use crate::server::{Server, reads};
-use crate::threads::Place;
+use crate::connection::limits::WRITE_BYTES;
+use crate::{Server, read};
+use talus_replication::threads::Place;
 
 /// How often streams are looked after, and how long a member is waited for.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -61,7 +61,7 @@ pub async fn follow_members_for_monitors(server: Arc<Server>) {
 /// Without a quorum this node would not hear that their permission has ended.
 async fn close_monitors_if_cut_off(server: &Server) {
     let monitors = server.observers.monitors.audience.lock().clients.clone();
-    if !monitors.is_empty() && reads::barrier(&server.replica.load_full()).await.is_err() {
+    if !monitors.is_empty() && read::barrier(&server.replica.load_full()).await.is_err() {
         monitors.iter().for_each(|monitor| monitor.kill());
     }
 }

@@ -22,11 +22,11 @@ use storage::Calls;
 
 use super::{Client, Pushes, Server};
 use crate::clients::Mailbox;
-use crate::commands::{Category, Command, selects};
-use crate::config::value::OutputLimit;
 use crate::session::{Ending, Finished, Plan};
 use members::Streams;
 pub use members::{MonitorStream, follow_members_for_monitors, serve_monitor};
+use talus_base::config::value::OutputLimit;
+use talus_commands::{Category, Command, selects};
 
 /// Who is shown the requests of this node.
 #[derive(Default)]

@@ -7,7 +7,9 @@
 //! * A subscription is confirmed before anything that is published there, and its end after.
 //! * Nobody who only looks for subscriptions keeps others from publishing for long.
 
+pub(crate) mod events;
 mod patterns;
+pub(crate) mod pushes;
 mod subscriptions;
 
 use std::ops::Bound;
@@ -19,12 +21,12 @@ use proto::node::v1::{Publication, Subscribed, SubscriptionsRequest};
 use resp::{Protocol, Reply};
 use tokio::task::coop;
 
+use self::pushes::Pushes;
 use super::Server;
-use super::pushes::Pushes;
 use crate::clients::Client;
-use crate::commands::verbs::{Subscription, Topic};
 use crate::session::{Door, Gatekeeper};
 use subscriptions::Subscriptions;
+use talus_commands::verbs::{Subscription, Topic};
 
 /// Names that are looked at while others wait.
 const NAMES_MAX: usize = 64;

@@ -10,7 +10,7 @@ use resp::Reply;
 
 use super::patterns::Patterns;
 use crate::clients::Client;
-use crate::commands::verbs::Topic;
+use talus_commands::verbs::Topic;
 
 /// Clients by their number.
 pub type Subscribers = BTreeMap<u64, Arc<Client>>;

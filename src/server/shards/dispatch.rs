@@ -18,12 +18,12 @@ use resp::{Reply, ReplyError};
 use storage::{SLOTS, slot_of};
 
 use super::{Route, Shards, remote};
-use crate::commands::{Merge, Reach};
-use crate::config::Consistency;
-use crate::keyspace::{placement, users};
-use crate::router::Awaited;
-use crate::server::{Server, reads};
-use crate::telemetry::traces::Parent;
+use crate::{Server, read};
+use talus_base::config::Consistency;
+use talus_base::telemetry::traces::Parent;
+use talus_commands::{Merge, Reach};
+use talus_replication::keyspace::{placement, users};
+use talus_replication::router::Awaited;
 
 /// How items are carried out.
 #[derive(Clone, Copy)]
@@ -35,7 +35,7 @@ pub enum Way<'a> {
 }
 
 /// Places in a list, by their shards. All go by one map: with a split in between, two of one slot would go different ways.
-pub(in crate::server) struct Groups<'s> {
+pub(crate) struct Groups<'s> {
     system: &'s Route,
     routes: Arc<Vec<Arc<Route>>>,
     places: Vec<usize>,
@@ -82,7 +82,7 @@ impl Shards {
     }
 
     /// A reply for each item.
-    pub(in crate::server) async fn dispatch(&self, way: Way<'_>, items: &[Item]) -> Vec<Reply> {
+    pub(crate) async fn dispatch(&self, way: Way<'_>, items: &[Item]) -> Vec<Reply> {
         let mut replies = Vec::new();
         while let [first, ..] = &items[replies.len()..] {
             let (done, rest) = (replies.len(), &items[replies.len()..]);
@@ -103,13 +103,13 @@ impl Shards {
 
     /// Of the slots of successive items, the first ones: those that may be under way together. One shard would not be enough to
     /// keep their order, for it may just have split.
-    pub(in crate::server) fn together(&self, slots: impl Iterator<Item = u16>) -> Vec<u16> {
+    pub(crate) fn together(&self, slots: impl Iterator<Item = u16>) -> Vec<u16> {
         let (keeps_order, mut first) = (self.live.now().shards.keep_order, None);
         slots.take_while(|slot| !keeps_order || first.get_or_insert(*slot) == slot).collect()
     }
 
     /// Whether a reply says that its item is for another shard, which is known from now on.
-    pub(in crate::server) fn is_sent_on(&self, reply: &Reply) -> bool {
+    pub(crate) fn is_sent_on(&self, reply: &Reply) -> bool {
         let Reply::Error(ReplyError::Beyond { end }) = reply else { return false };
         self.learn(*end);
         true
@@ -139,7 +139,7 @@ impl Shards {
     }
 
     /// Sorts places by the shards of their slots.
-    pub(in crate::server) fn group(
+    pub(crate) fn group(
         &self,
         places: impl Iterator<Item = usize>,
         slot_at: impl Fn(usize) -> u16,
@@ -266,7 +266,7 @@ impl Shards {
         match self.send(way, route, vec![item]).await.swap_remove(0) {
             Reply::Array(pair) => match <[Reply; 2]>::try_from(pair) {
                 Ok([Reply::Integer(end), answer]) => (end as u16, answer),
-                _ => (SLOTS, crate::router::uncertain().into()),
+                _ => (SLOTS, talus_replication::router::uncertain().into()),
             },
             error => (SLOTS, error),
         }
@@ -283,12 +283,12 @@ impl Shards {
     }
 
     /// Brings all shards to the latest users, functions and limits.
-    pub(in crate::server) async fn spread_common(&self) -> Result<(), ReplyError> {
+    pub(crate) async fn spread_common(&self) -> Result<(), ReplyError> {
         let unfinished = || ReplyError::Uncertain("the change is made, but not in all shards yet");
         if !self.is_split() {
             return Ok(());
         }
-        reads::barrier(&self.system).await.map_err(|_| unfinished())?;
+        read::barrier(&self.system).await.map_err(|_| unfinished())?;
         self.refresh();
         let item = users::own_item(self.common().request.clone());
         let reply = self.to_all(Way::Log(None), item, Merge::Same).await;

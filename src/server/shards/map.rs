@@ -1,6 +1,6 @@
 //! What the system shard knows of the others: where each is, and what is to become of them.
 //!
-//! Both are notes in its state ([`crate::keyspace::shard`]), in JSON. Each leader writes the row of its own shard, under the log
+//! Both are notes in its state ([`talus_replication::keyspace::shard`]), in JSON. Each leader writes the row of its own shard, under the log
 //! index that it has applied there: so a late one changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use storage::{SLOTS, View};
 use utoipa::ToSchema;
 
-use crate::keyspace::shard;
+use talus_replication::keyspace::shard;
 
 /// The name of the note that is the plan; the others are named by the first slots of their shards.
 pub const PLAN: &str = "plan";

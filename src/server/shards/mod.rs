@@ -10,7 +10,7 @@
 //! Invariants
 //! * Shards only split, so what a node knows of them is never wrong, only too coarse. It learns from its replicas, from the
 //!   map, and from the answers that it gets.
-//! * A route is never dropped: see [`crate::router`].
+//! * A route is never dropped: see [`talus_replication::router`].
 
 mod dispatch;
 mod jobs;
@@ -33,15 +33,15 @@ use storage::{EngineStats, Stats, Store};
 use tonic::transport::Channel;
 
 use super::{Observers, Replica};
-use crate::config::Live;
-use crate::keyspace::shard::Common;
-use crate::router::{Rounds, Router};
 pub(super) use dispatch::Way;
 pub use jobs::Jobs;
 use map::Map;
 pub use relay::{ChangesStream, listen_regularly, serve_changes};
 pub use remote::serve_read;
 pub(super) use remote::{fetch, read};
+use talus_base::config::Live;
+use talus_replication::keyspace::shard::Common;
+use talus_replication::router::{Rounds, Router};
 
 /// Makes the router of a shard.
 pub type Routers = Box<dyn Fn(ShardId) -> Router + Send + Sync>;
@@ -183,7 +183,7 @@ impl Shards {
         loop {
             let absent = || ReplyError::Raw(format!("ERR slot {slot} has no replica at this node"));
             let replica = self.route_of(slot).serving().ok_or_else(absent)?;
-            super::reads::barrier(&replica).await?;
+            crate::read::barrier(&replica).await?;
             match replica.current.load().slots().end {
                 end if end <= slot => self.learn(end),
                 _ => return Ok(replica),
@@ -269,7 +269,7 @@ impl Shards {
             return;
         }
         let (map, common) =
-            read_system(&self.system).unwrap_or_else(|fault| crate::fault::fatal(&fault));
+            read_system(&self.system).unwrap_or_else(|fault| talus_base::fault::fatal(&fault));
         *read = (applied, Arc::new(common));
         let old = self.map.swap(Arc::new(map));
         for (first, row) in
@@ -370,7 +370,7 @@ fn measure(replica: &Replica) -> Stats {
 fn read_system(system: &Replica) -> storage::Result<(Map, Common)> {
     let store = system.current.load();
     let view = store.view(0, 0);
-    let index = super::consistency::applied_index(view.applied());
+    let index = crate::read::consistency::applied_index(view.applied());
     let common = if view.is_split() { Common::of(&view, index)? } else { Common::default() };
     Ok((Map::of(&view)?, common))
 }

@@ -28,10 +28,10 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::{Route, Shards};
-use crate::clock::now;
-use crate::commands::acl::{Caller, Users};
-use crate::keyspace::{Attempt, Observer};
-use crate::server::{Observers, Server};
+use crate::{Observers, Server};
+use talus_base::clock::now;
+use talus_commands::acl::{Caller, Users};
+use talus_replication::keyspace::{Attempt, Observer};
 
 /// Commits that wait for one node. If it takes them more slowly, its stream ends.
 const WAITING_MAX: usize = 256;
@@ -107,7 +107,7 @@ impl Shards {
     }
 
     /// The shards whose replicas here serve clients, but hear of no leader. They end their streams.
-    pub(in crate::server) fn cut_off(&self) -> BTreeSet<ShardId> {
+    pub(crate) fn cut_off(&self) -> BTreeSet<ShardId> {
         if self.system.consensus.is_alone_awake() {
             return BTreeSet::new();
         }
@@ -123,7 +123,7 @@ impl Shards {
     }
 
     /// A client needs changes from now on. Returns when the streams have begun that were missing, or could not.
-    pub(in crate::server) async fn listen(self: &Arc<Self>) {
+    pub(crate) async fn listen(self: &Arc<Self>) {
         if !self.is_split() {
             return;
         }

@@ -17,9 +17,9 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 
 use super::{Route, Shards};
-use crate::config::Consistency;
-use crate::server::consistency::catch_up_anonymously;
-use crate::server::{Server, reads};
+use crate::read::consistency::catch_up_anonymously;
+use crate::{Server, read};
+use talus_base::config::Consistency;
 
 /// With so many bytes of replies the other items are left to another call.
 const REPLY_BYTES_ENOUGH: usize = 1 << 20;
@@ -61,14 +61,14 @@ pub async fn read(
 
 async fn read_here(
     server: &Arc<Server>,
-    replica: &crate::server::Replica,
+    replica: &crate::Replica,
     items: &[&Item],
     consistency: Consistency,
 ) -> Result<Vec<Reply>, ReplyError> {
     catch_up_anonymously(replica, consistency).await?;
     let mut replies = Vec::with_capacity(items.len());
     for item in items {
-        replies.push(reads::item(server, replica, item, consistency).await?);
+        replies.push(read::item(server, replica, item, consistency).await?);
         tokio::task::coop::consume_budget().await;
     }
     Ok(replies)
@@ -94,7 +94,7 @@ pub async fn fetch(
             continue;
         };
         if users > server.access().users().version {
-            reads::barrier(&shards.system).await?;
+            read::barrier(&shards.system).await?;
         }
         if let Ok(replies) = resp::decode_replies(&replies) {
             return Ok(replies);
@@ -128,10 +128,10 @@ pub async fn serve_read(server: Arc<Server>, request: ReadRequest) -> Result<Rea
     let batch =
         Batch::decode(request.batch).map_err(|it| Status::invalid_argument(it.to_string()))?;
     let unavailable = |error: ReplyError| Status::unavailable(error.to_string());
-    reads::barrier(&replica).await.map_err(unavailable)?;
+    read::barrier(&replica).await.map_err(unavailable)?;
     let mut replies = BytesMut::new();
     for item in &batch.items {
-        let reply = reads::item(&server, &replica, item, Consistency::Linearizable).await;
+        let reply = read::item(&server, &replica, item, Consistency::Linearizable).await;
         resp::encode(&reply.map_err(unavailable)?, Protocol::Node, &mut replies);
         if replies.len() >= REPLY_BYTES_ENOUGH {
             break;

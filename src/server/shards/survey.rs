@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use storage::{DbStats, Kind};
 
 use super::{Route, Shards};
-use crate::server::Replica;
+use crate::Replica;
 
 /// How long a node may take to answer.
 const ANSWER_MAX: Duration = Duration::from_millis(700);

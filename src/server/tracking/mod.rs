@@ -30,12 +30,12 @@ use storage::{Calls, Touched};
 use tokio::task::coop;
 
 use super::access::Access;
-use super::reads::barrier;
 use super::{Client, Server};
-use crate::commands::Command;
-use crate::commands::verbs::{TrackingOptions, TrackingVerb};
+use crate::read::barrier;
 pub use table::Counts;
 use table::{Table, Tracker};
+use talus_commands::Command;
+use talus_commands::verbs::{TrackingOptions, TrackingVerb};
 
 /// Keys that are remembered or evicted while whoever applies the log may be waiting.
 const KEYS_AT_ONCE: usize = 64;

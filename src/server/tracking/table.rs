@@ -9,10 +9,10 @@ use storage::{Calls, Change, Touched};
 
 use super::prefixes::Prefixes;
 use super::readers::Readers;
+use crate::Pushes;
 use crate::clients::Client;
-use crate::commands::acl::Users;
-use crate::config::Live;
-use crate::server::Pushes;
+use talus_base::config::Live;
+use talus_commands::acl::Users;
 
 /// Where a client of RESP2 hears of invalidations.
 const CHANNEL: &str = "__redis__:invalidate";

@@ -24,12 +24,12 @@ use parking_lot::Mutex;
 use storage::{Store, Touched, slot_of};
 use tokio::sync::Notify;
 
-use super::look::LOG_TIME;
-use super::reads::barrier;
 use super::{Server, Shards, now};
-use crate::commands::{Wait, Want};
-use crate::keyspace::Attempt;
+use crate::read::barrier;
+use crate::read::look::LOG_TIME;
 use queues::Queues;
+use talus_commands::{Wait, Want};
+use talus_replication::keyspace::Attempt;
 
 /// How long the attempt of a waiter may take to appear in the log, once it is its turn.
 pub const TURN_MAX: Duration = Duration::from_millis(500);
@@ -74,7 +74,7 @@ impl Waiters {
                 };
                 let header = |key: &[u8]| store.view(*db, LOG_TIME).header(key);
                 queues.look_again(*db, |key| {
-                    header(key).unwrap_or_else(|fault| crate::fault::fatal(&fault))
+                    header(key).unwrap_or_else(|fault| talus_base::fault::fatal(&fault))
                 });
             }
         });

@@ -9,9 +9,9 @@ use storage::{Header, Kind, Touched};
 use tokio::sync::{Notify, watch};
 
 use super::TURN_MAX;
-use crate::clock::now;
-use crate::commands::{Wait, Want};
-use crate::keyspace::Attempt;
+use talus_base::clock::now;
+use talus_commands::{Wait, Want};
+use talus_replication::keyspace::Attempt;
 
 /// So many of one queue ask at the same time.
 const ASKING_MAX: u64 = 64;

@@ -29,9 +29,9 @@ impl Log {
     fn apply(&self, request: &'static str, waiter: Option<(u64, u64)>) {
         let mut txn = self.store.begin();
         let request: Vec<_> = request.split(' ').map(Bytes::from).collect();
-        let reply = crate::commands::run(&mut txn, &request).expect("succeeds");
+        let reply = talus_commands::run(&mut txn, &request).expect("succeeds");
         let touched = self.store.commit(txn, Bytes::new()).expect("commits");
-        let (wait, changes) = (crate::commands::is_nothing(&reply).then(wait), touched.changes());
+        let (wait, changes) = (talus_commands::is_nothing(&reply).then(wait), touched.changes());
         let changes = 0..changes.len();
         let attempt = |(waiter, node)| Attempt {
             in_vain: Vec::new(),

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use redis::{Client, Commands, Connection, RedisResult, Script};
 
+use super::{instances, replace_leader};
 use crate::processes::Cluster;
-use crate::{instances, replace_leader};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 

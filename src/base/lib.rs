@@ -1,0 +1,12 @@
+//! The foundations of the server: settings, telemetry, TLS, node identity and the clock.
+
+pub mod clock;
+pub mod config;
+pub mod fault;
+pub mod identity;
+#[doc(hidden)]
+pub mod members;
+pub mod telemetry;
+pub mod tls;
+#[doc(hidden)]
+pub mod units;

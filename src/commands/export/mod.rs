@@ -1,0 +1,82 @@
+//! All data, in a form that others read. It is handed on piece by piece, so it may be larger than memory.
+
+mod json;
+mod requests;
+
+use std::ops::ControlFlow;
+
+use storage::{Header, View};
+
+use super::rdb::{self, Output};
+pub use super::rdb::{Sink, Target};
+use crate::{DATABASES, Result};
+pub use json::json_of;
+pub(crate) use requests::{Requests, rebuild, set_field_deadline};
+
+/// The form of an export.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Format {
+    /// The file that Redis loads.
+    Rdb(Target),
+    /// A line for each key.
+    Json,
+    /// Requests that make the data, as `redis-cli --pipe` takes them.
+    Resp,
+}
+
+impl Format {
+    /// The one that a user means by these words.
+    pub fn named(format: &str, target: &str) -> Option<Self> {
+        let target = match target {
+            "redis" => Target::Redis,
+            "valkey" => Target::Valkey,
+            _ => return None,
+        };
+        match format {
+            "rdb" => Some(Self::Rdb(target)),
+            "json" => Some(Self::Json),
+            "resp" => Some(Self::Resp),
+            _ => None,
+        }
+    }
+
+    /// Writes all databases of the states of all shards, unless the sink breaks before. The first is that of the system
+    /// shard; if there is no other, it is that at a log index.
+    ///
+    /// # Errors
+    /// A fault of the store.
+    pub fn write(self, views: &[View<'_>], index: Option<u64>, sink: Sink<'_>) -> Result<()> {
+        match self {
+            Self::Rdb(target) => rdb::save(views, index, target, sink),
+            Self::Json => Output::stream(sink, |output| json::write(views, output)),
+            Self::Resp => Output::stream(sink, |output| requests::write(views, output)),
+        }
+    }
+}
+
+/// What all shards count of something in a database. Too much where a split is not settled.
+pub(super) fn count(views: &[View<'_>], db: u32, of: impl Fn(&View<'_>) -> u64) -> u64 {
+    views.iter().map(|view| view.in_database(db, || of(view))).sum()
+}
+
+/// Lets `begin` write before each database that has keys, and `write` each key, while its view is in its database.
+pub(super) fn for_each_key(
+    views: &[View<'_>],
+    output: &mut Output<'_>,
+    begin: impl Fn(u32, &mut Output<'_>),
+    write: impl Fn(&View<'_>, &[u8], &Header, &mut Output<'_>) -> Result<()>,
+) -> Result<()> {
+    let write_keys = |view: &View<'_>, output: &mut Output<'_>| {
+        let mut written = Ok(());
+        view.for_each_key(|key, header| {
+            written = write(view, key, header, output);
+            if written.is_ok() { output.flow() } else { ControlFlow::Break(()) }
+        })?;
+        written
+    };
+    for db in (0..DATABASES).filter(|db| count(views, *db, |view| view.key_count()) > 0) {
+        begin(db, output);
+        views.iter().try_for_each(|view| view.in_database(db, || write_keys(view, output)))?;
+    }
+    Ok(())
+}

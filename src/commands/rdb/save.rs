@@ -1,0 +1,158 @@
+//! All data as an RDB file.
+//!
+//! ```text
+//! REDIS0009 | facts: name, value… | libraries… | database | its keys, those with a deadline
+//!                                               | [deadline 8] type, key, value… | end | checksum 8
+//! ```
+//!
+//! Invariants
+//! * It has the lowest version that holds the data.
+//! * What is held does not grow with the number of keys, of elements, or with the length of a string. A value of a
+//!   module is held as a whole.
+
+use resp::{PIECE_BYTES, REDIS_VERSION};
+use storage::{Header, Kind, View};
+
+use super::output::{VERSION, VERSION_WITH_FIELD_DEADLINES, VERSION_WITH_STREAMS};
+use super::value::Source;
+use super::{HASH_2, HASH_METADATA, LIBRARY, Output, STRING, Sink, VERSION_MAX};
+use crate::export::{count, for_each_key};
+use crate::{DATABASES, Result, scripting};
+
+const FACT: u8 = 250;
+const SIZES: u8 = 251;
+const DEADLINE: u8 = 252;
+const DATABASE: u8 = 254;
+const END: u8 = 255;
+
+/// Who is to load a file. Each has its own form for deadlines of fields, and refuses that of the other.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Target {
+    /// Redis, which has them since 7.4.
+    #[default]
+    Redis,
+    /// Valkey, which has them since 9.
+    Valkey,
+}
+
+/// Writes the file of some states, as [`Format::write`](crate::export::Format::write) takes them.
+pub fn save(views: &[View<'_>], index: Option<u64>, target: Target, sink: Sink<'_>) -> Result<()> {
+    let libraries = scripting::library_sources(&views[0])?;
+    Output::stream_with_checksum(sink, |output| {
+        output.raw(magic(views, !libraries.is_empty(), target).as_bytes());
+        let (time, index) = ((views[0].now() / 1000).to_string(), index.map(|it| it.to_string()));
+        let index = index.as_deref().map(|index| ["talus-log-index", index]);
+        for fact in [["redis-ver", REDIS_VERSION], ["ctime", &time]].into_iter().chain(index) {
+            output.raw(&[FACT]);
+            fact.iter().for_each(|word| output.string(word.as_bytes()));
+        }
+        for source in &libraries {
+            output.raw(&[LIBRARY]);
+            output.string(source);
+        }
+        let begin = |db, output: &mut Output<'_>| begin_database(views, db, output);
+        for_each_key(views, output, begin, |view, key, header, output| {
+            write_key(view, key, header, target, output)
+        })?;
+        output.raw(&[END]);
+        Ok(())
+    })
+}
+
+fn magic(views: &[View<'_>], has_libraries: bool, target: Target) -> String {
+    let has = |of: fn(&View<'_>) -> u64| (0..DATABASES).any(|db| count(views, db, of) > 0);
+    let version = match (has(|view| view.field_deadline_count()), target) {
+        (true, Target::Valkey) => return format!("VALKEY{VERSION_MAX:03}"),
+        (true, Target::Redis) => VERSION_WITH_FIELD_DEADLINES,
+        _ if has_libraries || has(|view| view.count_of(Kind::Stream)) => VERSION_WITH_STREAMS,
+        _ => VERSION,
+    };
+    format!("REDIS{version:04}")
+}
+
+fn begin_database(views: &[View<'_>], db: u32, output: &mut Output<'_>) {
+    output.raw(&[DATABASE]);
+    output.length(db.into());
+    output.raw(&[SIZES]);
+    output.length(count(views, db, |view| view.key_count()));
+    output.length(count(views, db, |view| view.deadline_count()));
+}
+
+fn write_key(
+    view: &View<'_>,
+    key: &[u8],
+    header: &Header,
+    target: Target,
+    output: &mut Output<'_>,
+) -> Result<()> {
+    if let Some(deadline) = header.deadline {
+        output.raw(&[DEADLINE]);
+        output.millis(deadline);
+    }
+    write_value(&Source { view, key, is_named: true }, header, target, output)
+}
+
+/// What RESTORE takes for a string or a stream, piece by piece.
+pub fn stream_payload(view: &View<'_>, key: &[u8], header: &Header, sink: Sink<'_>) -> Result<()> {
+    let version = if header.kind == Kind::Stream { VERSION_WITH_STREAMS } else { VERSION };
+    Output::stream_with_checksum(sink, |output| {
+        write_value(&Source { view, key, is_named: false }, header, Target::Redis, output)?;
+        output.raw(&version.to_le_bytes());
+        Ok(())
+    })
+}
+
+/// As DUMP writes it, but for what that would hold.
+fn write_value(
+    source: &Source<'_>,
+    header: &Header,
+    target: Target,
+    output: &mut Output<'_>,
+) -> Result<()> {
+    match header.fields.and_then(|fields| fields.first) {
+        Some(first) => write_hash(source, first, target, output),
+        None if header.kind == Kind::String && header.size > PIECE_BYTES as u64 => {
+            write_long_string(source, output)
+        }
+        None => source.write(header.kind, output),
+    }
+}
+
+fn write_long_string(source: &Source<'_>, output: &mut Output<'_>) -> Result<()> {
+    let Some(string) = source.view.long_string(source.key)? else { return Ok(()) };
+    source.begin(STRING, output);
+    output.length(string.len());
+    Ok(string.for_each_piece(0..string.len(), |piece| {
+        output.raw(piece);
+        output.flow()
+    })?)
+}
+
+/// A hash of whose fields none expires before `first`; see [`super::field_deadlines`].
+fn write_hash(
+    source: &Source<'_>,
+    first: u64,
+    target: Target,
+    output: &mut Output<'_>,
+) -> Result<()> {
+    let hash = source.view.hash(source.key)?;
+    match target {
+        Target::Redis => {
+            source.begin(HASH_METADATA, output);
+            output.millis(first);
+        }
+        Target::Valkey => source.begin(HASH_2, output),
+    }
+    output.length(hash.len());
+    Ok(hash.for_each_with_deadline(|field, value, deadline| {
+        if target == Target::Redis {
+            output.length(deadline.map_or(0, |deadline| deadline - first + 1));
+        }
+        output.string(&field);
+        output.string(&value);
+        if target == Target::Valkey {
+            output.millis(deadline.unwrap_or(u64::MAX));
+        }
+        output.flow()
+    })?)
+}

@@ -1,0 +1,100 @@
+//! Taking a member out for maintenance.
+//!
+//! A drained node is not ready, so that new clients go elsewhere, and has priority 0, so that it does not
+//! lead. It goes on voting and serving: until it is stopped, the cluster is as safe as before. Only its
+//! process knows of the drain, so it ends with the restart that it was for.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use raft::{MembershipError, NodeId};
+use tokio::sync::Mutex;
+use tokio::time::sleep;
+
+use crate::api::backend::facts;
+use crate::api::orders::{self, Order};
+use talus_admin::backend::{MemberView, Quorum, State};
+use talus_admin::{ClusterFacts, Code, Refusal};
+use talus_base::clock::now;
+use talus_server::Server;
+
+/// Between two looks.
+const PERIOD: Duration = Duration::from_millis(100);
+/// How long a drain waits for other voters to catch up.
+const CATCH_UP_MAX: Duration = Duration::from_secs(30);
+/// How long it waits for the member to hand over.
+const HAND_OVER_MAX: Duration = Duration::from_secs(8);
+
+/// Drains a member, at the leader.
+pub(crate) async fn begin(server: &Arc<Server>, id: NodeId, force: bool) -> Result<(), Refusal> {
+    // Two drains at once would each count on the other's node.
+    static TURN: Mutex<()> = Mutex::const_new(());
+    let deadline = now() + CATCH_UP_MAX;
+    let _turn = TURN.lock().await;
+    let status = server.replica.load().consensus.status();
+    if !status.is_leader() {
+        return Err(MembershipError::NotLeader { leader: status.leader }.into());
+    }
+    let is_behind = |member: &MemberView| member.state == State::CatchingUp;
+    loop {
+        let facts = facts(server).await;
+        match check(server, facts.clone(), id) {
+            Err(refusal)
+                if !force && (now() > deadline || !facts.members.iter().any(is_behind)) =>
+            {
+                return Err(refusal.into());
+            }
+            Err(_) if !force => sleep(PERIOD).await,
+            _ => break,
+        }
+    }
+    set(server, id, true).await?;
+    await_hand_over(server, id)
+        .await
+        .or_else(|it| if force && it.code != Code::NotLeader { Ok(()) } else { Err(it) })
+}
+
+/// Waits until this node has heard of the member's priority, and another one leads. If it is that member, it
+/// refuses then, so that the next leader is asked: that has to hear of it, too.
+async fn await_hand_over(server: &Server, id: NodeId) -> Result<(), Refusal> {
+    let (consensus, deadline) = (server.replica.load().consensus.clone(), now() + HAND_OVER_MAX);
+    while now() < deadline {
+        match consensus.status() {
+            it if !it.is_leader() => {
+                return Err(MembershipError::NotLeader { leader: it.leader }.into());
+            }
+            it if it.node != id
+                && consensus.priority_of(id) == 0
+                && consensus.leaderships_of(id) == 0 =>
+            {
+                return Ok(());
+            }
+            _ => sleep(PERIOD).await,
+        }
+    }
+    let refusal = Refusal::new(Code::Timeout, format!("node {id} is drained, but may still lead"));
+    Err(refusal.help("another voter needs room on its disk, and a priority other than 0"))
+}
+
+/// Tells a member whether it is drained.
+pub(crate) async fn set(server: &Arc<Server>, id: NodeId, drained: bool) -> Result<(), Refusal> {
+    orders::give(server, id, Order::Drain { drained }).await
+}
+
+/// Whether the others are a quorum without a member, none of them behind or drained; also after the move that is under way.
+pub(crate) fn check(
+    server: &Server,
+    mut facts: ClusterFacts,
+    id: NodeId,
+) -> Result<(), MembershipError> {
+    let moved = server.shards.load().map().after_move();
+    facts.voter_sets.extend(moved.map(|(_, voters)| Vec::from_iter(voters)));
+    let stays = |member: &MemberView| member.id != id && member.state == State::Healthy;
+    let Quorum { reachable, voters, needed, .. } = facts.quorum(stays);
+    if reachable >= needed || !facts.voter_sets.concat().contains(&id) {
+        return Ok(());
+    }
+    Err(MembershipError::Refused(format!(
+        "stopping node {id} leaves {reachable} of {voters} voters that are not away, behind or drained: no quorum"
+    )))
+}

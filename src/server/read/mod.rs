@@ -1,0 +1,551 @@
+//! Reads: a barrier, or what their level takes instead ([`crate::read::consistency`]), then a look at the state.
+//!
+//! A run of queries is answered in looks of some microseconds ([`crate::read::look`]), and what would take longer
+//! begins again on a snapshot, elsewhere ([`crate::read::long_reads`]).
+//!
+//! Whether a key has expired is decided by log time. A read that meets a key which is due by the
+//! clock, but not yet by log time, first has log time pushed forward: so a key that was reported
+//! gone never comes back, on any node. A stale read goes by log time as it finds it.
+
+pub(crate) mod consistency;
+pub(crate) mod long_reads;
+pub(crate) mod look;
+pub(crate) mod plan;
+pub(crate) mod script_reads;
+
+use std::io;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use proto::log::v1::Item;
+use raft::ReadError;
+use resp::{Protocol, Reply, ReplyError, ReplyWriter};
+use storage::{Lookups, PREFETCHED_MAX, View};
+
+use self::consistency::catch_up;
+use self::long_reads::Outlet;
+use self::look::{LOG_TIME, Looks, Next, push_time};
+use self::plan::item_of;
+use self::script_reads::Logged;
+use super::monitor::report_calls;
+use super::shards::Way;
+use super::tracking::cached_keys;
+use super::{Replica, Server};
+use crate::connection::accounting::trace_reads;
+use crate::connection::wire::Wire;
+use crate::pubsub::events::{publish_misses, wants_misses};
+use crate::session::Query;
+use talus_base::config::Consistency;
+use talus_commands::Handler;
+use talus_commands::acl::Caller;
+use talus_replication::keyspace::{self, placement};
+
+/// A look that has taken so many steps of a nanosecond ends with the query in hand.
+const LOOK_STEPS: u64 = 20_000;
+/// So many rows are fetched together.
+const FETCHED_MAX: usize = 256;
+
+/// Answers queries in their order, all of one level and behind one barrier, on a connection. Returns how long
+/// that took, less what the client took to read.
+///
+/// # Errors
+/// When the connection broke, or replies were not taken.
+pub async fn run(
+    server: &Arc<Server>,
+    queries: &[Query],
+    protocol: Protocol,
+    wire: &mut Wire,
+) -> io::Result<Duration> {
+    let (shards, begun) = (server.shards.load_full(), wire.begin());
+    let (replica, consistency) = (Arc::clone(&shards.system), queries[0].consistency);
+    let mut span = server.telemetry.tracer.as_ref().and_then(|it| trace_reads(it, queries));
+    if shards.is_split() {
+        let mut reading = Reading { server, replica, protocol, wire };
+        Box::pin(reading.answer_over_shards(&shards, queries)).await?;
+        let took = wire.took(begun);
+        server.telemetry.read.total.record(took);
+        return Ok(took);
+    }
+    let barrier = span.as_ref().map(|span| Box::new(span.own.begin("barrier")));
+    let confirmed = catch_up(&replica, wire.client(), consistency).await;
+    drop(barrier);
+    if let (Some(span), Err(error)) = (&mut span, &confirmed) {
+        span.fail(&error.to_string());
+    }
+    let confirmed_after = wire.took(begun);
+    server.telemetry.read.barrier.record(confirmed_after);
+    let mut reading = Reading { server, replica, protocol, wire };
+    match confirmed {
+        Ok(()) => reading.answer_here(queries).await?,
+        Err(error) => reading.refuse(queries, error).await?,
+    }
+    let took = wire.took(begun);
+    server.telemetry.read.read.record(took.saturating_sub(confirmed_after));
+    server.telemetry.read.total.record(took);
+    Ok(took)
+}
+
+/// A run of queries that is being answered.
+pub(super) struct Reading<'a> {
+    pub server: &'a Arc<Server>,
+    replica: Arc<Replica>,
+    protocol: Protocol,
+    pub wire: &'a mut Wire,
+}
+
+/// What a look has found, and why it ended.
+struct Look {
+    replies: Vec<Answer>,
+    then: Next,
+}
+
+/// The answer to a query.
+enum Answer {
+    Reply(Reply),
+    /// One that is no error, as the client is to get it.
+    Encoded(BytesMut),
+}
+
+impl From<ReplyError> for Answer {
+    fn from(error: ReplyError) -> Self {
+        Self::Reply(Reply::Error(error))
+    }
+}
+
+impl Reading<'_> {
+    /// Goes on at another replica, which is new enough.
+    pub async fn answer_at(&mut self, replica: Arc<Replica>, queries: &[Query]) -> io::Result<()> {
+        self.replica = replica;
+        self.answer_here(queries).await
+    }
+
+    async fn answer_here(&mut self, queries: &[Query]) -> io::Result<()> {
+        match self.server.confirm(self.wire.client(), queries[0].consistency) {
+            true => self.answer(queries).await,
+            false => Box::pin(self.answer_if_allowed(queries)).await,
+        }
+    }
+
+    /// Takes note of what the client may cache of queries that are about to be answered.
+    pub async fn remember(&mut self, queries: &[Query]) {
+        let reads = || queries.iter().filter(|query| query.command.is_read());
+        let keys = || cached_keys(reads().map(|query| (query.command, &query.request[..])));
+        self.server.observers.tracking.remember(self.wire.client(), keys).await;
+    }
+
+    async fn answer(&mut self, queries: &[Query]) -> io::Result<()> {
+        self.remember(queries).await;
+        let replica = Arc::clone(&self.replica);
+        let mut looks = Looks::new(&replica);
+        let mut rest = queries;
+        // How many were left when the log was last asked: that is done once for a script.
+        let mut logged_at = None;
+        while !rest.is_empty() {
+            let Look { replies, then } = look(self.server, &mut looks, rest, self.protocol);
+            for (query, reply) in rest.iter().zip(&replies) {
+                self.give(query, reply).await?;
+                looks.begin_answer();
+            }
+            rest = rest.get(replies.len()..).unwrap_or_default();
+            let Some(next) = rest.first() else { break };
+            let same = || rest.iter().take_while(|query| query.db == next.db);
+            let keys = || keys_to_fetch(same().map(|query| &query.request[..]));
+            match looks.prepare(then, next.db, keys).await {
+                Ok(true) => {}
+                Ok(false) if next.command.is_script() && logged_at != Some(rest.len()) => {
+                    logged_at = Some(rest.len());
+                    rest = Box::pin(self.answer_script(rest)).await?;
+                    looks.begin_answer();
+                }
+                Ok(false) => {
+                    self.answer_elsewhere(next).await?;
+                    looks.begin_answer();
+                    rest = rest.get(1..).unwrap_or_default();
+                }
+                Err(error) => return self.refuse(rest, error).await,
+            }
+        }
+        for caller in queries.iter().filter_map(|query| query.caller.as_deref()) {
+            self.server.access().note_scripts(Some(self.wire.client()), caller);
+        }
+        Ok(())
+    }
+
+    /// Sees to the first query, a script that takes long or needs the log. Returns those that are left to answer.
+    async fn answer_script<'q>(&mut self, queries: &'q [Query]) -> io::Result<&'q [Query]> {
+        let (script, others) = (&queries[0], &queries[1..]);
+        let logged =
+            script_reads::log(self.server, &self.replica, self.wire.client(), script).await;
+        let left = match logged {
+            Err(error) => return self.give(script, &error.into()).await.map(|()| others),
+            Ok(Logged::Nothing) => return self.answer_elsewhere(script).await.map(|()| others),
+            Ok(Logged::Source) => queries,
+            Ok(Logged::Call(reply)) => {
+                self.give(script, &Answer::Reply(reply)).await.map(|()| others)?
+            }
+        };
+        match barrier(&self.replica).await {
+            Ok(()) => Ok(left),
+            Err(error) => self.refuse(left, error).await.map(|()| &[][..]),
+        }
+    }
+
+    /// Users have changed since the queries were checked.
+    async fn answer_if_allowed(&mut self, queries: &[Query]) -> io::Result<()> {
+        for query in queries {
+            match self.server.recheck_read(self.wire.client(), &query.request, query.consistency) {
+                Ok(user) => {
+                    self.answer(&[Query { caller: Caller::of(&user), ..query.clone() }]).await?
+                }
+                Err(error) => self.give(query, &error.into()).await?,
+            }
+        }
+        Ok(())
+    }
+
+    async fn refuse(&mut self, queries: &[Query], error: ReplyError) -> io::Result<()> {
+        let error = error.into();
+        for query in queries {
+            self.give(query, &error).await?;
+        }
+        Ok(())
+    }
+
+    /// Gives the answer of this replica; or, if the query is for a later shard, that one's.
+    async fn give(&mut self, query: &Query, reply: &Answer) -> io::Result<()> {
+        match reply {
+            Answer::Reply(beyond @ Reply::Error(_))
+                if self.server.shards.load().is_sent_on(beyond) =>
+            {
+                Box::pin(async {
+                    let reply = self.ask_elsewhere(query).await;
+                    self.give_reply(query, reply).await
+                })
+                .await
+            }
+            _ => self.hand_out(query, reply).await,
+        }
+    }
+
+    pub async fn give_reply(&mut self, query: &Query, reply: Reply) -> io::Result<()> {
+        self.hand_out(query, &Answer::Reply(reply)).await
+    }
+
+    /// Puts a reply where it is to be written from, once there is room for it.
+    async fn hand_out(&mut self, query: &Query, reply: &Answer) -> io::Result<()> {
+        let start = self.wire.output.len();
+        self.put(reply);
+        let end = self.wire.output.len();
+        if matches!(reply, Answer::Reply(Reply::Error(_))) {
+            self.server.telemetry.failed(query.command.id);
+        }
+        if self.wire.is_heard && !self.wire.admit(start) {
+            // Those before it must be taken first.
+            let has_room = self.wire.make_room(end - start).await?;
+            let refusal = super::no_room().into();
+            let reply = if has_room { reply } else { &refusal };
+            self.put(reply);
+        }
+        Ok(())
+    }
+
+    fn put(&mut self, answer: &Answer) {
+        match answer {
+            Answer::Reply(reply) => self.wire.reply(reply, self.protocol),
+            Answer::Encoded(bytes) if self.wire.is_heard => {
+                self.wire.output.extend_from_slice(bytes)
+            }
+            Answer::Encoded(_) => {}
+        }
+    }
+
+    /// Answers a query that takes long.
+    async fn answer_elsewhere(&mut self, query: &Query) -> io::Result<()> {
+        if !self.wire.is_heard {
+            // A read has no other effect than its reply.
+            return Ok(());
+        }
+        let (server, protocol, asked) = (Arc::clone(self.server), self.protocol, query.clone());
+        let threshold = Duration::from_millis(server.config.now().limits.script_busy_ms.0);
+        let script = query.command.is_script().then(|| self.server.scripts.begin(query, threshold));
+        let control = script.as_ref().map(|script| Arc::clone(&script.control));
+        self.server.observers.tracking.remember(self.wire.client(), || declared_keys(query)).await;
+        let give = move |view: &mut View<'_>, outlet: &mut Outlet<'_>| {
+            check_place(view, &asked)?;
+            view.select(asked.db);
+            view.set_caller(asked.caller.clone());
+            view.set_author(asked.author);
+            view.count_uses(asked.touches);
+            view.keep_misses(wants_misses(&server));
+            let given = outlet.write(protocol, |out| match control {
+                Some(control) => {
+                    control.give(view, asked.command, &asked.request, rand::random(), out)
+                }
+                None => asked.command.give(view, &asked.request, rand::random(), out),
+            });
+            count(&server, view.lookups());
+            publish_misses(&server, view.take_misses());
+            if let Some(calls) = view.take_calls() {
+                server.observers.tracking.invalidate_script_reads(&calls, declared_keys(&asked));
+                report_calls(&server, &calls);
+            }
+            given
+        };
+        let (replica, name) = (&self.replica, query.command.name);
+        match long_reads::relay(self.server, replica, query.consistency, name, self.wire, give)
+            .await?
+        {
+            Ok(()) => Ok(()),
+            Err(error) => self.give(query, &error.into()).await,
+        }
+    }
+}
+
+/// Whether a query is for the shard of a view.
+fn check_place(view: &View<'_>, query: &Query) -> Result<(), ReplyError> {
+    let is_here = |slot| view.slots().contains(&slot);
+    let slots = || query.command.slots_of(&query.request);
+    match !view.is_split() || (slots().next().is_some() && slots().all(is_here)) {
+        true => Ok(()),
+        false => placement::check(view, &item_of(query)),
+    }
+}
+
+/// Those of a script; none of another query.
+fn declared_keys(Query { command, request, .. }: &Query) -> Vec<&Bytes> {
+    cached_keys(command.is_script().then_some((*command, &request[..])))
+}
+
+/// The keys that requests will look for, as far as they are worth fetching together.
+fn keys_to_fetch<'r>(requests: impl Iterator<Item = &'r [Bytes]>) -> Vec<Bytes> {
+    requests.flat_map(talus_commands::keys_of).take(FETCHED_MAX).cloned().collect()
+}
+
+/// The reply to an item that changes nothing, from a replica that is new enough; `None` if that takes longer than a look
+/// may. It is a use of its keys if it `touches` them.
+///
+/// # Errors
+/// When there is no leader with a quorum.
+pub async fn look_for_item(
+    server: &Server,
+    replica: &Replica,
+    item: &Item,
+    consistency: Consistency,
+    touches: bool,
+) -> Result<Option<Reply>, ReplyError> {
+    let keys = || keys_to_fetch(item.requests.iter().map(|request| &request.args[..]));
+    // What the server asks for itself is in no statistics.
+    let is_clients = item.user != keyspace::users::SERVER;
+    let answer = |view: &mut View<'_>| {
+        view.count_uses(touches && is_clients);
+        view.keep_misses(wants_misses(server) && is_clients);
+        let answer = keyspace::read_item(view, item, rand::random());
+        (answer.unwrap_or_else(|error| reply_of(view, error)), view.take_misses(), view.lookups())
+    };
+    let told = Looks::new(replica).until_told(item.db, consistency, keys, answer).await?;
+    Ok(told.map(|(reply, misses, lookups)| {
+        publish_misses(server, misses);
+        count(server, if is_clients { lookups } else { Lookups::default() });
+        reply
+    }))
+}
+
+/// The same, however long it takes within the budget of a request.
+///
+/// # Errors
+/// When there is no leader with a quorum.
+pub async fn item(
+    server: &Arc<Server>,
+    replica: &Replica,
+    item: &Item,
+    consistency: Consistency,
+) -> Result<Reply, ReplyError> {
+    if let Some(reply) = look_for_item(server, replica, item, consistency, true).await? {
+        return Ok(reply);
+    }
+    let (item, steps) = (item.clone(), server.config.now().limits.request_steps_max);
+    let read = move |view: &mut View<'_>, _: &mut _| {
+        // These go through all keys, but hold few; or see to that themselves, as KEYS does.
+        if !matches!(placement::reach(&item), talus_commands::Reach::All(_)) {
+            view.steps().grant(steps);
+        }
+        Ok(match keyspace::read_item(view, &item, rand::random()) {
+            Err(talus_commands::Error::TooMuch) => ReplyError::Raw(format!(
+                "ERR the request takes more than {steps} steps of work, and its reply would have to be held; ask for \
+                 less, or a node that has the shard"
+            ))
+            .into(),
+            answer => answer.unwrap_or_else(|error| refusal(error).into()),
+        })
+    };
+    long_reads::on_snapshot(server, replica, consistency, "a shard", read).await
+}
+
+/// The latest replies to requests of the server itself, each of one key.
+pub async fn own(server: &Arc<Server>, db: u32, requests: Vec<Vec<Bytes>>) -> Vec<Reply> {
+    let items: Vec<_> =
+        requests.into_iter().map(|args| Item { db, ..keyspace::users::own_item(args) }).collect();
+    server.shards.load_full().dispatch(Way::Read(server, Consistency::Linearizable), &items).await
+}
+
+/// The versions of keys, for WATCH. Each by itself: that some others have changed meanwhile is what EXEC will find.
+///
+/// # Errors
+/// When there is no leader with a quorum.
+pub async fn versions(
+    server: &Arc<Server>,
+    db: u32,
+    keys: &[Bytes],
+) -> Result<Vec<u64>, ReplyError> {
+    let requests = keys.iter().map(|key| vec!["TALUS.VERSION".into(), key.clone()]);
+    let version = |reply| match reply {
+        Reply::Integer(version) => Ok(version.cast_unsigned()),
+        Reply::Error(error) => Err(error),
+        _ => Err(unreadable(&ReadError::Stopped)),
+    };
+    own(server, db, requests.collect()).await.into_iter().map(version).collect()
+}
+
+/// Reads a few rows of one key.
+///
+/// # Errors
+/// When there is no leader with a quorum.
+pub async fn of_key<T>(
+    replica: &Replica,
+    db: u32,
+    read: impl Fn(&View<'_>) -> T,
+) -> Result<T, ReplyError> {
+    let look = |view: &mut View<'_>| read(view);
+    let told = Looks::new(replica).until_told(db, Consistency::Linearizable, Vec::new, look);
+    if let Some(told) = told.await? {
+        return Ok(told);
+    }
+    push_time(replica).await?;
+    Ok(read(&replica.current.load().view(db, LOG_TIME)))
+}
+
+/// Waits until this node's state holds everything acknowledged before now.
+///
+/// # Errors
+/// `CLUSTERDOWN` when there is no leader with a quorum.
+pub async fn barrier(replica: &Replica) -> Result<(), ReplyError> {
+    replica.serves()?;
+    if replica.consensus.reads_are_local() {
+        return Ok(());
+    }
+    match replica.consensus.read_index().await {
+        Ok(_) => Ok(()),
+        Err(error) => Err(unreadable(&error)),
+    }
+}
+
+/// What a client hears of a read that was not answered.
+pub fn unreadable(error: &ReadError) -> ReplyError {
+    ReplyError::ClusterDown(format!("cannot read: {error}"))
+}
+
+/// Answers queries from one state for as long as a look may take.
+fn look(server: &Server, looks: &mut Looks<'_>, queries: &[Query], protocol: Protocol) -> Look {
+    let seed: u64 = rand::random();
+    let mut replies = Vec::with_capacity(queries.len().min(LOOK_STEPS as usize / 500));
+    let mut misses = Vec::new();
+    let then = looks.look(queries[0].db, |view| {
+        view.keep_misses(wants_misses(server));
+        let (mut then, mut lookups) = (Next::Look, Lookups::default());
+        for query in queries {
+            if query.db != view.db() {
+                view.select(query.db);
+            }
+            if let rest @ [_, _, ..] = &queries[replies.len()..]
+                && replies.len() % PREFETCHED_MAX == 0
+            {
+                view.prefetch(
+                    rest.iter().filter_map(|query| talus_commands::likely_key(&query.request)),
+                );
+            }
+            view.set_caller(query.caller.clone());
+            view.set_author(query.author);
+            let seed = seed.wrapping_add(replies.len() as u64);
+            let reply = match query.command.handler {
+                _ if let Err(error) = check_place(view, query) => error.into(),
+                Handler::Read { gives_faster: true, .. } => encode_one(view, query, protocol),
+                _ => Answer::Reply(answer_one(view, query, seed)),
+            };
+            then = Next::after(view, query.consistency);
+            if then != Next::Look {
+                break;
+            }
+            replies.push(reply);
+            // Only now: what is asked again is counted then.
+            lookups = view.lookups();
+            if let Some(more) = view.take_misses() {
+                misses.push(more);
+            }
+            if let Some(calls) = view.take_calls() {
+                server.observers.tracking.remember_script_reads(&calls);
+                report_calls(server, &calls);
+            }
+            if view.steps().allowance() < look::STEPS_MAX - LOOK_STEPS {
+                break;
+            }
+        }
+        count(server, lookups);
+        then
+    });
+    publish_misses(server, misses);
+    let then = match then {
+        // It did not fit behind others, and may fit into a look of its own.
+        Next::Long if !replies.is_empty() => Next::Look,
+        then => then,
+    };
+    Look { replies, then }
+}
+
+fn count(server: &Server, Lookups { hits, misses }: Lookups) {
+    server.telemetry.counters.keyspace_hits.add(hits);
+    server.telemetry.counters.keyspace_misses.add(misses);
+}
+
+/// The answer to a query, if the view is not cut short.
+fn answer_one(view: &View<'_>, query: &Query, seed: u64) -> Reply {
+    view.count_uses(query.touches);
+    let answer = query.command.answer(view, &query.request, seed);
+    answer.unwrap_or_else(|error| reply_of(view, error))
+}
+
+/// The same without a reply in between.
+fn encode_one(view: &View<'_>, query: &Query, protocol: Protocol) -> Answer {
+    let mut encoded = BytesMut::new();
+    let mut keep = |piece, _| {
+        encoded.unsplit(piece);
+        ControlFlow::Continue(())
+    };
+    let mut out = ReplyWriter::new(protocol, &mut keep);
+    view.count_uses(query.touches);
+    let given = query.command.give(view, &query.request, 0, &mut out);
+    match given.and_then(|()| out.finish(Ok(()))) {
+        Ok(()) => Answer::Encoded(encoded),
+        Err(error) => Answer::Reply(reply_of(view, error)),
+    }
+}
+
+/// What a client hears of an error; nothing, if the view was cut short: then the query is repeated.
+fn reply_of(view: &View<'_>, error: talus_commands::Error) -> Reply {
+    match error {
+        talus_commands::Error::TooMuch if view.steps().is_cut_short() => Reply::Null,
+        error => Reply::Error(refusal(error)),
+    }
+}
+
+/// What a client hears of an error, if it is one for clients.
+pub fn refusal(error: talus_commands::Error) -> ReplyError {
+    match error {
+        talus_commands::Error::Reply(error) => error,
+        talus_commands::Error::TooMuch => {
+            talus_base::fault::fatal(&"a read outside of the log has no budget")
+        }
+        talus_commands::Error::Fault(fault) => talus_base::fault::fatal(&fault),
+    }
+}

@@ -1,0 +1,20 @@
+//! The integration tests, linked as one binary. README.md in this directory says where a test goes.
+#![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
+
+// Shared fixtures.
+mod load;
+mod missing;
+mod processes;
+mod requests;
+mod runner;
+
+mod clients;
+mod cluster;
+mod differential;
+mod golden;
+mod limits;
+mod memory;
+mod power;
+mod readme;
+mod startup;
+mod tidy;
