@@ -191,7 +191,8 @@ impl Archive {
         let (location, name) = (&self.repository.location, self.name(segment));
         let decoded = Entries::decode(location.get(&name).await?).ok().map(|it| it.entries);
         let entries = decoded.filter(|it| it.len() as u64 == segment.last - segment.first + 1);
-        let entries = entries.ok_or_else(|| location.damaged(&name, "holds other entries"))?;
+        let entries = entries
+            .ok_or_else(|| location.damaged(&name, "does not contain the expected log entries"))?;
         let committed = |(Entry { command, term }, index)| Committed { index, term, command };
         Ok(entries.into_iter().zip(segment.first..).map(committed).collect())
     }

@@ -192,7 +192,7 @@ impl Repository {
 
     pub(super) fn check_parts(&self, id: BackupId, parts: &[Part]) -> Result<()> {
         let why = if !has_each_slot_once(parts.iter().map(|part| &part.slots)) {
-            "does not have each slot once"
+            "does not cover every slot exactly once"
         } else if parts.iter().flat_map(|part| &part.files).any(|file| file.name.contains('/')) {
             "names a file outside of the backup"
         } else {
@@ -282,7 +282,7 @@ impl FromStr for BackupId {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         match Vec::from_iter(text.split('-').map(str::parse))[..] {
             [Ok(time_ms), Ok(index), Ok(node)] => Ok(Self { time_ms, index, node }),
-            _ => Err("not the id of a backup, as `talus backup list` shows it"),
+            _ => Err("invalid backup ID; use an ID from `talus backup list`"),
         }
     }
 }

@@ -93,12 +93,13 @@ pub enum Error {
     OutOfReach(String),
     /// The cluster was set back, and uses log indexes again.
     #[error(
-        "the archive is of another history of this cluster, as after a start from older copies of its disks: \
-         nothing is backed up until its folder {0} is moved away, or the nodes have another --backup-location"
+        "the log archive belongs to another history of this cluster, for example because nodes \
+         were started from older disk copies; backups are suspended until you move the directory \
+         {0} away or set a different --backup-location"
     )]
     OtherHistory(String),
     /// Two backups were taken at once.
-    #[error("another backup was finished meanwhile, so this one is withdrawn")]
+    #[error("this backup was discarded because a concurrent backup finished first")]
     Overtaken,
 }
 

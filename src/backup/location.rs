@@ -84,7 +84,7 @@ impl Location {
         });
         let Some(found) = found.await? else { return Ok(None) };
         if found.meta.size > OBJECT_BYTES_MAX {
-            return Err(self.damaged(name, "far too large"));
+            return Err(self.damaged(name, "exceeds the maximum object size"));
         }
         let object = self.ask(name, |_, _| found.bytes()).await?;
         let (key, own) = (self.key.clone(), name.to_owned());
@@ -216,7 +216,7 @@ fn bucket(scheme: &str, rest: &str) -> Opened {
             let builder = MicrosoftAzureBuilder::from_env().with_container_name(bucket);
             Box::new(builder.with_retry(retry).build()?)
         }
-        _ => return Err("neither a directory, nor s3://, gs:// or az://".into()),
+        _ => return Err("expected a directory or an s3://, gs:// or az:// URL".into()),
     };
     Ok(Arc::new(PrefixStore::new(store, Name::parse(path)?)))
 }

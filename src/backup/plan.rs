@@ -126,10 +126,17 @@ impl Repository {
     async fn no_one_flush(&self) -> Error {
         let archive = self.archive(ShardId::from_slot(0));
         let found = async { archive.last_flush(archive.span().await.ok()??.last).await.ok()? };
-        let told = |ms| format!("; the first shard was last flushed at {}", time_text(ms));
+        let told = |ms| {
+            format!(
+                "; the first shard was last flushed at {}, but other shards may have been flushed \
+                 earlier",
+                time_text(ms)
+            )
+        };
         let when = found.await.map(|flush| told(flush.before.now_ms)).unwrap_or_default();
         Error::OutOfReach(format!(
-            "each shard is flushed by itself, so name a moment before all of them by --to-time{when}"
+            "shards are flushed independently, so use --to-time with a time before the flush \
+             began{when}"
         ))
     }
 
@@ -276,7 +283,8 @@ impl Goal {
 }
 
 pub(super) fn no_one_index() -> Error {
-    let why = "each shard has a log of its own, so from the first split on an index names no state";
+    let why = "a log index does not identify a restore point after the first split, because each shard \
+         has its own log";
     Error::OutOfReach(format!("{why}: use --to-time"))
 }
 

@@ -146,7 +146,10 @@ impl Restored {
 fn whole(plan: &Plan, mut shards: Vec<Restored>) -> Result<Vec<Restored>> {
     shards.sort_by_key(|shard| (shard.slots.start, shard.slots.end));
     if !has_each_slot_once(shards.iter().map(|shard| &shard.slots)) {
-        let why = format!("backup {} does not lead to shards with each slot once", plan.backup);
+        let why = format!(
+            "restoring backup {} produces shards that do not cover every slot exactly once",
+            plan.backup
+        );
         return Err(Error::OutOfReach(why));
     }
     plan.check_is_passed(shards.iter().map(|shard| shard.is_open)).map(|()| shards)
@@ -160,7 +163,9 @@ fn create_with_room(dir: &Path, bytes: u64) -> io::Result<()> {
 
 fn check_room(dir: &Path, bytes: u64) -> io::Result<()> {
     match Disk::of(dir).map(|disk| disk.free_bytes).filter(|free| *free < bytes) {
-        Some(free) => Err(io::Error::other(format!("{bytes} bytes are needed, {free} are free"))),
+        Some(free) => Err(io::Error::other(format!(
+            "not enough disk space: {bytes} bytes are needed, {free} are free"
+        ))),
         None => Ok(()),
     }
 }

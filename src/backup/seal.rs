@@ -28,11 +28,11 @@ const SECRET_BYTES_MIN: usize = 32;
 pub(super) enum Flaw {
     #[error("damaged")]
     Damaged,
-    #[error("encrypted, and no key is given")]
+    #[error("encrypted, but no key file is configured")]
     NoKey,
     #[error("encrypted with another key")]
     OtherKey,
-    #[error("not encrypted, although a key is given")]
+    #[error("not encrypted, but a key file is configured")]
     NotEncrypted,
 }
 
@@ -45,7 +45,8 @@ pub(super) struct Key {
 impl Key {
     pub fn read(file: &Path) -> Result<Self> {
         let text = std::fs::read(file).map_err(|why| Error::local(file, why))?;
-        let help = "a key has at least 32 random characters: openssl rand -hex 32";
+        let help = "the key must have at least 32 random characters; \
+             generate one with: openssl rand -hex 32";
         let secret = Some(text.trim_ascii()).filter(|secret| secret.len() >= SECRET_BYTES_MIN);
         secret.map(Self::new).ok_or_else(|| Error::local(file, help))
     }

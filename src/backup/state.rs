@@ -21,8 +21,8 @@ pub const ARCHIVED_WITHIN: Duration = Duration::from_secs(10);
 /// Between two looks at how far it is.
 const PAUSE: Duration = Duration::from_millis(50);
 
-const LOOK: &str = "see whether `talus backup list` works at that node";
-const CREATE: &str = "talus backup create";
+const LOOK: &str = "check that `talus backup list` works on that node";
+const CREATE: &str = "run talus backup create";
 
 /// See the module.
 #[derive(Default)]
@@ -91,34 +91,34 @@ impl Hold {
     }
 }
 
-/// The work of one node on one backup.
+/// A job that creates or verifies a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Job {
-    /// The node.
+    /// The node that runs the job.
     pub node: u64,
-    /// When it began, in milliseconds since 1970.
+    /// The start time in Unix milliseconds.
     pub begun_ms: u64,
-    /// How far it is.
+    /// The current phase.
     pub phase: Phase,
     /// Bytes that were transferred in this phase.
     pub bytes_done: u64,
-    /// Bytes that are to be.
+    /// Total bytes to transfer in this phase.
     pub bytes_total: u64,
-    /// What came of it, in one sentence.
+    /// The result, in one sentence.
     pub outcome: Option<String>,
 }
 
-/// How far a job is.
+/// The phase of a backup job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Phase {
     /// The backup is being written.
     Writing,
-    /// It is being restored, to compare its digest.
+    /// The backup is being restored to check its digest.
     Verifying,
-    /// It is verified, and older ones are pruned.
+    /// The backup is verified, and older backups are pruned.
     Done,
-    /// Something of that has failed.
+    /// Writing, verification or pruning failed.
     Failed,
 }
 
@@ -142,10 +142,13 @@ impl State {
         let known = self.known.lock().clone();
         let error = known.archive_error.as_ref().or(known.list_error.as_ref());
         let error =
-            error.map(|why| format!("node {node} fails at the location of backups: {why}; {LOOK}"));
+            error.map(|why| format!("node {node} cannot use the backup location: {why}; {LOOK}"));
         let lags = known.archived_ms.filter(|at| now_ms.saturating_sub(*at) > LAG_MAX_MS);
         let lags = lags.map(|at| {
-            format!("node {node} has log from {} on that is not archived; {LOOK}", time_text(at))
+            format!(
+                "node {node} has log entries since {} that are not archived; {LOOK}",
+                time_text(at)
+            )
         });
         let failed = self.job().filter(|job| job.phase == Phase::Failed);
         let failed = failed.filter(|job| known.verified_ms() < Some(job.begun_ms));
@@ -171,8 +174,8 @@ impl Known {
     fn gap(&self) -> Option<String> {
         let Gap { shard, last } = self.gap?;
         Some(format!(
-            "the archive of the log{} has a gap up to index {last}: nothing later can be \
-             restored before the next backup; {CREATE}",
+            "the log archive{} has a gap up to index {last}: later writes cannot be restored \
+             until the next backup; {CREATE}",
             of_shard(shard)
         ))
     }
@@ -182,7 +185,9 @@ impl Known {
         self.schedule.filter(|schedule| schedule.is_overdue(verified, now_ms))?;
         Some(match verified.map(time_text) {
             Some(time) => {
-                format!("a backup is overdue: the last verified one is of {time}; {CREATE}")
+                format!(
+                    "a backup is overdue: the last verified backup was taken at {time}; {CREATE}"
+                )
             }
             None => format!("a backup is overdue: none is verified; {CREATE}"),
         })

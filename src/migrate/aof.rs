@@ -27,7 +27,7 @@ pub fn files(path: &Path) -> io::Result<Vec<PathBuf>> {
     let all = fs::read_dir(path)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
     match Vec::from_iter(all.iter().filter(|path| is_manifest(path)))[..] {
         [manifest] => listed(manifest),
-        _ => Err(invalid("there is not exactly one manifest in it")),
+        _ => Err(invalid("the directory must contain exactly one AOF manifest")),
     }
 }
 
@@ -70,9 +70,9 @@ pub fn replay<R: Read>(
                 let path = path.display();
                 replay
                     .left_out
-                    .note(format_args!("the last {bytes} bytes of {path}: it is cut short"));
+                    .note(format_args!("the last {bytes} bytes of {path}: the file is truncated"));
             }
-            _ => return Err(invalid(format!("{}: it is cut short", path.display()))),
+            _ => return Err(invalid(format!("{}: the file is truncated", path.display()))),
         }
     }
     Ok(replay.left_out)
@@ -91,7 +91,7 @@ impl Replay {
             rdb::read_file(&mut input, STRING_BYTES_MAX, &mut |record| self.record(record))?;
         }
         if !matches!(input.fill_buf()?, [] | [b'*' | b'#', ..]) {
-            return Err(invalid("this is no AOF"));
+            return Err(invalid("not an AOF file"));
         }
         let mut commands = Commands::new(0, 0, UNIT_BYTES_MAX);
         while let bytes @ [_, ..] = input.fill_buf()? {

@@ -97,7 +97,7 @@ impl Commands {
             // The last are notes in an AOF.
             b"ping" | b"replconf" | b"publish" | b"spublish" | [b'#', ..] => {}
             _ if self.db >= DATABASES => {
-                return Err(format!("there is no database {} here", self.db));
+                return Err(format!("database {} is out of range", self.db));
             }
             b"msetex" => {
                 let sets = as_sets(&request).ok_or("MSETEX is damaged")?;
@@ -161,6 +161,6 @@ pub fn shown(request: &[Bytes]) -> String {
 /// The error of a command that does not exist here.
 pub fn unknown(command: &str) -> io::Error {
     invalid(format!(
-        "the command of `{command}` is not known here; --skip-unknown-commands leaves such out"
+        "unsupported command `{command}`; use --skip-unknown-commands to skip such commands"
     ))
 }

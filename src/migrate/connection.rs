@@ -56,7 +56,7 @@ impl Connection {
             // Not in its words: who does not know AUTH repeats the arguments.
             if let Reply::Error(error) = connection.try_ask(auth)? {
                 let code = error.code();
-                return Err(io::Error::other(format!("{endpoint} refuses the password ({code})")));
+                return Err(io::Error::other(format!("{endpoint} rejected the password ({code})")));
             }
         }
         Ok(connection)
@@ -134,7 +134,7 @@ impl Server for Connection {
 }
 
 fn dial(endpoint: &Endpoint) -> io::Result<TcpStream> {
-    let mut dialed = Err(io::Error::other("the name has no address"));
+    let mut dialed = Err(io::Error::other("the host name does not resolve to an address"));
     for address in (endpoint.host.as_str(), endpoint.port).to_socket_addrs()? {
         dialed = dialed.or_else(|_| TcpStream::connect_timeout(&address, CONNECT_MAX));
     }
@@ -157,7 +157,9 @@ pub fn closed() -> io::Error {
 /// An error of the connection, as one that another connection may be spared.
 pub fn broken(error: io::Error) -> io::Error {
     match error.kind() {
-        ErrorKind::WouldBlock | ErrorKind::TimedOut => io::Error::other("no answer in time"),
+        ErrorKind::WouldBlock | ErrorKind::TimedOut => {
+            io::Error::other("timed out waiting for a reply")
+        }
         _ => io::Error::other(error.to_string()),
     }
 }

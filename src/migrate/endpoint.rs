@@ -19,22 +19,22 @@ use talus_base::tls::{certificates, provider};
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Endpoint {
-    /// A name, or an IP address.
+    /// A host name or IP address.
     pub host: String,
-    /// Its port for clients.
+    /// The client port.
     pub port: u16,
-    /// The default user if left out.
+    /// The ACL user; the default user if omitted.
     pub user: Option<String>,
-    /// Nobody logs in if it is left out.
+    /// The password. If omitted, the connection does not authenticate.
     pub password: Option<String>,
-    /// Whether it speaks TLS. Its certificate must name `host`.
+    /// Connect with TLS. The server's certificate must match `host`.
     #[serde(default)]
     pub tls: bool,
-    /// The CAs to believe, in PEM; those of the system if left out.
+    /// Trusted CA certificates in PEM; the system's CAs if omitted.
     pub ca_cert: Option<String>,
-    /// A certificate to show, in PEM.
+    /// The client certificate in PEM.
     pub cert: Option<String>,
-    /// Its key, in PEM.
+    /// The client certificate's private key in PEM.
     pub key: Option<String>,
 }
 
@@ -44,7 +44,7 @@ impl Endpoint {
     /// # Errors
     /// What is wrong, without the URL: that may have a password.
     pub fn parse(url: &str) -> Result<Self, String> {
-        let wrong = || "a URL is not redis[s]://[[USER]:PASSWORD@]HOST[:PORT]".to_owned();
+        let wrong = || "invalid URL: expected redis[s]://[[USER]:PASSWORD@]HOST[:PORT]".to_owned();
         let url = Url::parse(url).map_err(|_| wrong())?;
         if !["redis", "rediss"].contains(&url.scheme()) || url.path().len() > 1 {
             return Err(wrong());
@@ -63,13 +63,18 @@ impl Endpoint {
     }
 
     fn read(&mut self, option: &str, file: &str) -> Result<(), String> {
-        let field = match option {
-            "password-file" => &mut self.password,
-            "ca-cert-file" if self.tls => &mut self.ca_cert,
-            "cert-file" if self.tls => &mut self.cert,
-            "key-file" if self.tls => &mut self.key,
-            _ => return Err("options of a URL are password-file, and with rediss:// ca-cert-file, cert-file and key-file".into()),
-        };
+        let field =
+            match option {
+                "password-file" => &mut self.password,
+                "ca-cert-file" if self.tls => &mut self.ca_cert,
+                "cert-file" if self.tls => &mut self.cert,
+                "key-file" if self.tls => &mut self.key,
+                _ => return Err(
+                    "unsupported URL option: use password-file or, with rediss://, ca-cert-file, \
+                 cert-file and key-file"
+                        .into(),
+                ),
+            };
         let text = std::fs::read_to_string(file).map_err(|error| format!("{file}: {error}"))?;
         *field = Some(text.trim().to_owned());
         Ok(())

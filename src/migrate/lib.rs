@@ -88,12 +88,12 @@ macro_rules! words_as_displayed {
 
 words_as_displayed!(String, u32, u64, usize, storage::StreamId);
 
-/// How many there were of something, and the first few.
+/// A count of items, with the first few as examples.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Tally {
-    /// How many.
+    /// The total number of items.
     pub count: u64,
-    /// A line for each of the first ones.
+    /// One-line descriptions of the first items.
     pub first: Vec<String>,
 }
 

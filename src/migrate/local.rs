@@ -127,7 +127,7 @@ fn failure(request: &[Bytes], error: Error) -> io::Error {
     let request = super::commands::shown(request);
     match error {
         Error::Reply(error) => invalid(format!("{request} fails: {error}")),
-        Error::TooMuch => invalid(format!("{request} is too much work")),
+        Error::TooMuch => invalid(format!("{request} exceeds the work limit for one request")),
         Error::Fault(fault) => io::Error::other(fault),
     }
 }

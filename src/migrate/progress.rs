@@ -10,13 +10,13 @@ use utoipa::ToSchema;
 use super::{Endpoint, Tally};
 use talus_commands::follow;
 
-/// Whom a migration follows.
+/// The source of a live migration.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Source {
-    /// A Redis or a Valkey. Its user needs PSYNC, REPLCONF, INFO and TIME, and for a cut-over CONFIG.
+    /// A Redis or Valkey server. The user needs PSYNC, REPLCONF, INFO, TIME and, to cut over, CONFIG.
     pub server: Endpoint,
-    /// Whether commands that do not exist here are counted and left out; else the first one stops the migration.
+    /// Count and skip unsupported commands. Otherwise the first one stops the migration.
     #[serde(default)]
     pub skips_unknown_commands: bool,
 }
@@ -73,7 +73,7 @@ impl Progress {
         [&self.of_step()[..], &serde_json::to_vec(self).expect("it is plain data")].concat().into()
     }
 
-    /// What it is doing.
+    /// The current phase.
     pub fn phase(&self) -> Phase {
         match self.replication_id {
             _ if self.has_stopped => Phase::Stopped,
@@ -83,46 +83,46 @@ impl Progress {
     }
 }
 
-/// What a migration is doing.
+/// The phase of a migration.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Phase {
-    /// There is none.
+    /// No migration is running.
     #[default]
     None,
-    /// The cluster has a part of the data, or none yet.
+    /// The initial copy is in progress.
     Copying,
-    /// It has all data as it was a moment ago, and applies what changes.
+    /// The initial copy is complete, and the cluster applies the source's changes.
     Following,
-    /// Something has come that it cannot apply.
+    /// The source sent data or a command that the cluster cannot apply.
     Stopped,
 }
 
-/// How a migration is doing.
+/// The status of a migration.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Status {
-    /// What it is doing.
+    /// The current phase.
     pub phase: Phase,
-    /// Whom it follows.
+    /// The address of the source.
     pub source: Option<String>,
-    /// How often all data began to be copied: again whenever the source's backlog did not reach.
+    /// Full copies started. A new one starts whenever the source's backlog is too short to resume.
     pub copies: u64,
-    /// Keys of the last copy so far.
+    /// Keys received so far in the latest full copy.
     pub keys_copied: u64,
-    /// Keys that the source has, if it answers.
+    /// The number of keys on the source, if it is reachable.
     pub keys_at_source: Option<u64>,
-    /// Up to where the source's history is applied.
+    /// The source's replication offset that the cluster has applied.
     pub offset: Option<u64>,
-    /// How much of it is not, if the source answers.
+    /// Replication lag in bytes, if the source is reachable.
     pub lag_bytes: Option<u64>,
-    /// Until the copy is whole, or the lag is gone; unknown if that does not come nearer.
+    /// Estimated seconds to finish the copy or catch up; null if there is no progress.
     pub seconds_left: Option<u64>,
     /// Whether a cut-over has made the source refuse writes.
     #[serde(default)]
     pub is_source_stopped: bool,
-    /// Values and commands that do not exist here.
+    /// Unsupported values and commands that were skipped.
     pub left_out: Tally,
-    /// Why it does not go on.
+    /// The error that blocks the migration, if any.
     pub problem: Option<String>,
 }
 
@@ -130,10 +130,10 @@ pub struct Status {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "source", rename_all = "snake_case", deny_unknown_fields)]
 pub enum Cutover {
-    /// Has it refuse writes, and waits for the last one.
+    /// Make the source reject writes, then wait for its last write.
     Stop,
-    /// Somebody else has seen to it that it gets no more: waits for the last one.
+    /// The operator has already stopped writes to the source: wait for its last write.
     Stopped,
-    /// It is gone: what has not arrived is lost.
+    /// The source is permanently unavailable: writes not yet received are lost.
     Gone,
 }

@@ -80,7 +80,7 @@ impl Remote {
 
     fn conflict(&mut self, what: impl std::fmt::Display) -> io::Result<()> {
         if self.on_conflict == OnConflict::Fail {
-            return Err(io::Error::other(format!("{what} is there already")));
+            return Err(io::Error::other(format!("{what} already exists on the target")));
         }
         self.conflicts.note(what);
         Ok(())
@@ -215,9 +215,9 @@ fn is_postponed(reply: &Reply) -> bool {
 /// Whether the replies of a transaction are no errors, and the first one, to EXISTS, is as expected.
 fn check(replies: &[Reply], existed: bool) -> io::Result<()> {
     match replies.iter().find(|reply| reply.is_error()) {
-        _ if replies[0] != Reply::Integer(existed.into()) => {
-            Err(io::Error::other("the parts that were written have expired, or were deleted"))
-        }
+        _ if replies[0] != Reply::Integer(existed.into()) => Err(io::Error::other(
+            "the partially written value expired or was deleted on the target",
+        )),
         Some(Reply::Error(error)) => Err(io::Error::other(error.to_string())),
         _ => Ok(()),
     }

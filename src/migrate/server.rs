@@ -68,5 +68,5 @@ pub fn page(reply: &Reply) -> Option<(Bytes, Vec<Bytes>)> {
 
 /// The error of a reply that is not as Redis would give it.
 pub fn strange(command: &str) -> io::Error {
-    io::Error::other(format!("the reply to {command} is not understood"))
+    io::Error::other(format!("unexpected reply to {command}"))
 }

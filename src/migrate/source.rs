@@ -40,7 +40,8 @@ impl State {
         let offset = value("master_repl_offset").and_then(|offset| offset.parse().ok());
         let (Some(id), Some(offset)) = (value("master_replid"), offset) else {
             return Err(io::Error::other(format!(
-                "{source} has no history that a replica of Redis could follow"
+                "{source} does not report a replication ID and offset, which live migration \
+                 requires"
             )));
         };
         let keys = |line: &str| line.split_once(":keys=")?.1.split(',').next()?.parse::<u64>().ok();
@@ -74,7 +75,7 @@ impl State {
 pub fn stop_writes(source: &Endpoint) -> io::Result<()> {
     if State::of(source)?.master.is_some() {
         return Err(io::Error::other(format!(
-            "{source} is a replica: its master takes the writes"
+            "{source} is a replica: writes must be stopped on its master"
         )));
     }
     let connection = &mut Connection::open_within(source, ANSWER_MAX)?;

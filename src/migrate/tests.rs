@@ -271,7 +271,7 @@ fn steps_apply_once_and_end_before_a_command_that_fails() {
     assert_eq!((last.offset, last.phase()), (24, Phase::Stopped));
 
     // A leader that has missed all this, and steps that were held up on their way.
-    assert!(follow::follow(&node, &source, first).to_string().contains("has gone on"));
+    assert!(follow::follow(&node, &source, first).to_string().contains("previous leader"));
     proposed.take().iter().for_each(|request| drop(log.apply(request)));
     assert_eq!(
         (log.progress(), log.apply(&["GET", "a"].map(Bytes::from))),
@@ -306,7 +306,10 @@ fn further_values_of_a_key_of_pika_are_named() {
         Ok(())
     });
     read.unwrap();
-    assert_eq!(lines, [Some("\"k\" in db 0: its hash, beside its string".into()), None]);
+    assert_eq!(
+        lines,
+        [Some("\"k\" in db 0: its hash value, because the key also holds a string".into()), None]
+    );
 }
 
 #[test]

@@ -92,7 +92,7 @@ impl<S: Server> Values<S> {
     pub fn libraries(&mut self) -> io::Result<Result<Vec<Bytes>, String>> {
         let reply = self.server.try_ask(request!["FUNCTION", "LIST", "WITHCODE"])?;
         if reply.is_error() && !is_unknown(&reply) {
-            return Ok(Err(format!("the libraries of functions: {}", refusal(&reply))));
+            return Ok(Err(format!("the function libraries: {}", refusal(&reply))));
         }
         let all = array(&reply).unwrap_or_default().iter();
         Ok(Ok(all.filter_map(|library| bytes(field(library, "library_code")?)).collect()))
@@ -145,7 +145,7 @@ impl<S: Server> Values<S> {
         for (cursor, reply) in cursors.iter().zip(replies) {
             for other in strings(&reply).into_iter().flatten().filter(|it| *it != cursor.kind) {
                 let why = format!(
-                    "its {}, beside its {}",
+                    "its {} value, because the key also holds a {}",
                     other.escape_ascii(),
                     cursor.kind.escape_ascii()
                 );
@@ -373,7 +373,7 @@ fn is_unknown(reply: &Reply) -> bool {
 fn refusal(reply: &Reply) -> String {
     match reply {
         Reply::Error(error) => error.to_string(),
-        _ => "its type is not known here".into(),
+        _ => "unsupported value type".into(),
     }
 }
 

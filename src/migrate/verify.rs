@@ -133,8 +133,8 @@ impl<S: Server, T: Server> Sides<S, T> {
         let tolerance = if are_exact { 0 } else { TOLERANCE_MS };
         let difference = |key: &Bytes| match (ours.get(key), theirs.get(key)) {
             (Some(ours), Some(theirs)) => ours.difference(theirs, tolerance),
-            (Some(_), None) => Some("the target lacks it".into()),
-            (None, Some(_)) => Some("only the target has it".into()),
+            (Some(_), None) => Some("missing on the target".into()),
+            (None, Some(_)) => Some("exists only on the target".into()),
             (None, None) => None,
         };
         Ok(keys.iter().filter_map(|key| Some((key.clone(), difference(key)?))).collect())
@@ -145,7 +145,7 @@ impl<S: Server, T: Server> Sides<S, T> {
         match (ours, self.target.libraries()?.map(BTreeSet::from_iter)) {
             (Err(why), _) | (_, Err(why)) => self.found.differences.note(why),
             (ours, theirs) if ours == theirs => {}
-            _ => self.found.differences.note("the libraries of functions"),
+            _ => self.found.differences.note("the function libraries"),
         }
         Ok(())
     }
@@ -240,8 +240,8 @@ impl Digest {
         let aspects = [
             (self.kind == other.kind, "type"),
             (content(self) == content(other), "content"),
-            (self.groups == other.groups, "state of its groups"),
-            (is_in_time, "deadline"),
+            (self.groups == other.groups, "consumer group state"),
+            (is_in_time, "expiry time"),
         ];
         aspects
             .into_iter()

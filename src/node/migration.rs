@@ -32,8 +32,8 @@ const CATCH_UP_MAX: Duration = Duration::from_secs(15);
 const SAMPLE: Duration = Duration::from_millis(500);
 
 /// For when nobody knows whether a migration has ended, or how.
-const BY_HAND: &str =
-    "if no migration runs any more and clients are to stay there, reset its min-replicas-to-write";
+const BY_HAND: &str = "if the migration has ended and clients should keep using the source, reset its \
+     min-replicas-to-write";
 
 /// Follows the source whenever this node leads and there is one.
 pub(super) async fn run(server: Arc<Server>) {
@@ -47,7 +47,7 @@ pub(super) async fn run(server: Arc<Server>) {
         {
             let address = source.server.to_string();
             if let Some(why) = follow_while_due(&server, replica, source, progress).await {
-                tracing::warn!("the migration from {address} does not go on: {why}");
+                tracing::warn!("the migration from {address} was interrupted: {why}");
                 sleep(RETRY).await;
             }
         }
@@ -109,7 +109,7 @@ fn beside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> onesh
 }
 
 fn no_thread() -> io::Error {
-    io::Error::other("its thread has failed")
+    io::Error::other("the migration thread failed")
 }
 
 async fn at_source<T: Send + 'static>(
@@ -130,7 +130,7 @@ async fn latest(replica: &Replica) -> Result<Option<(Source, Progress)>, Refusal
 }
 
 fn none() -> Refusal {
-    Refusal::new(Code::Conflict, "no migration runs")
+    Refusal::new(Code::Conflict, "no migration is running")
 }
 
 /// How the migration is doing.
@@ -182,9 +182,9 @@ pub(super) async fn carry_out(replica: Arc<Replica>, order: Order) -> Result<Don
         (Order::Start(_), Some((running, _))) => {
             let refusal = Refusal::new(
                 Code::Conflict,
-                format!("there is a migration from {}", running.server),
+                format!("a migration from {} already exists", running.server),
             );
-            return Err(refusal.help("talus migrate abort ends it"));
+            return Err(refusal.help("run talus migrate abort to cancel it"));
         }
         (Order::Cutover(how), Some((source, _))) => cut_over(&replica, &source, how).await?,
         (Order::Abort, Some((source, _))) => abort(&replica, &source).await?,
@@ -200,21 +200,24 @@ async fn propose(replica: &Replica, step: Follow) -> Result<(), Refusal> {
     let refusal = match code.as_str() {
         "UNCERTAIN" => Refusal::new(Code::Timeout, text),
         "CLUSTERDOWN" => Refusal::new(Code::NoLeader, text),
-        OUTDATED => Refusal::new(Code::Conflict, "the migration has changed meanwhile"),
+        OUTDATED => Refusal::new(Code::Conflict, "the migration state changed during this request"),
         _ => return Err(Refusal::new(Code::Conflict, text.trim_start_matches("ERR "))),
     };
-    Err(refusal.help("talus migrate status tells how it is"))
+    Err(refusal.help("run talus migrate status to see the current state"))
 }
 
 async fn start(replica: &Replica, source: &Source) -> Result<String, Refusal> {
     if replica.current.load().is_split() {
-        let refusal = Refusal::new(Code::Conflict, "a cluster with shards follows no source");
-        return Err(refusal.help("migrate into a new cluster, and split that afterwards"));
+        let refusal =
+            Refusal::new(Code::Conflict, "live migration into a sharded cluster is not supported");
+        return Err(refusal.help("migrate into a new, unsharded cluster and split it afterwards"));
     }
     if replica.level() < MIGRATION_LEVEL {
-        let refusal =
-            Refusal::new(Code::Conflict, format!("it needs feature level {MIGRATION_LEVEL}"));
-        return Err(refusal.help("talus cluster status says who holds that up"));
+        let refusal = Refusal::new(
+            Code::Conflict,
+            format!("live migration needs feature level {MIGRATION_LEVEL}"),
+        );
+        return Err(refusal.help("run talus cluster status to see which nodes need an upgrade"));
     }
     at_source(source, State::of).await?;
     let progress =
@@ -227,7 +230,7 @@ async fn start(replica: &Replica, source: &Source) -> Result<String, Refusal> {
 async fn cut_over(replica: &Replica, source: &Source, how: Cutover) -> Result<String, Refusal> {
     let progress = load(replica).ok_or_else(none)?.1;
     if progress.replication_id.is_none() {
-        return Err(Refusal::new(Code::Conflict, "the copy is not whole yet")
+        return Err(Refusal::new(Code::Conflict, "the initial copy is not complete yet")
             .help("see talus migrate status"));
     }
     let mut last = if how == Cutover::Gone { progress } else { catch_up(replica, source).await? };
@@ -237,7 +240,7 @@ async fn cut_over(replica: &Replica, source: &Source, how: Cutover) -> Result<St
         _ => refusal,
     };
     if how == Cutover::Stop {
-        let help = "stop its writers yourself, and say so with --source-stopped";
+        let help = "stop all writes to the source yourself, then retry with --source-stopped";
         at_source(source, source::stop_writes).await.map_err(|refusal| refusal.help(help))?;
         last = catch_up(replica, source).await.map_err(stopped)?;
     }
@@ -259,7 +262,8 @@ async fn cut_over(replica: &Replica, source: &Source, how: Cutover) -> Result<St
 
 /// Waits until all is applied that the source has now, or its master.
 async fn catch_up(replica: &Replica, source: &Source) -> Result<Progress, Refusal> {
-    let help = "if it is gone for good, --source-gone goes on with what has arrived";
+    let help = "if the source is permanently lost, use --source-gone to cut over with the data received \
+         so far";
     let state = at_source(source, State::of_master).await.map_err(|refusal| refusal.help(help))?;
     let deadline = Instant::now() + CATCH_UP_MAX;
     loop {
@@ -271,7 +275,7 @@ async fn catch_up(replica: &Replica, source: &Source) -> Result<Progress, Refusa
             let why = progress.problem.unwrap_or_else(|| "the lag is too large".into());
             return Err(Refusal::new(
                 Code::Conflict,
-                format!("the cluster does not catch up: {why}"),
+                format!("the cluster has not caught up with the source: {why}"),
             ));
         }
         sleep(Duration::from_millis(5)).await;
@@ -282,7 +286,7 @@ async fn abort(replica: &Replica, source: &Source) -> Result<String, Refusal> {
     let ended = propose(replica, Follow { requests: follow::delete_all(), ..Follow::default() });
     ended.await.map_err(|refusal| refusal.help(format!("abort again; {BY_HAND}")))?;
     let of_source = match at_source(source, source::resume_writes).await {
-        Ok(true) => "; the source takes writes again".into(),
+        Ok(true) => "; the source accepts writes again".into(),
         Ok(false) => String::new(),
         Err(why) => {
             format!("; if a cut-over had begun, reset min-replicas-to-write at the source ({why})")

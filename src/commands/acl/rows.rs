@@ -68,7 +68,7 @@ static SUBCOMMANDS: &[Command] = &Command::family(
         admin("acl|dryrun", at_least(4), dry_run).docs(
             "7.0.0",
             N_RULES,
-            "Tells whether a user may run a command.",
+            "Checks whether a user may run a command.",
             "username command [arg...]",
         ),
         anybody("acl|genpass", at_least(2), gen_pass).docs(
@@ -104,7 +104,7 @@ static SUBCOMMANDS: &[Command] = &Command::family(
         admin("acl|log", at_least(2), log).docs(
             "6.0.0",
             "O(N) where N is the number of entries",
-            "Lists what this node has denied lately.",
+            "Lists recent access denials on this node.",
             "[count:integer | RESET]",
         ),
         admin("acl|save", exactly(2), |_| acl(AclVerb::Save)).docs(

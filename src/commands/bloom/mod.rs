@@ -36,7 +36,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::read::<Card>("bf.card", exactly(2), key_specs::READ).read_budget().fast().docs(
             "2.4.4",
             "O(1)",
-            "Counts the items that a Bloom filter took for new.",
+            "Counts the distinct items added to a Bloom filter.",
             "key",
         ),
         Command::read::<Debug>("bf.debug", exactly(2), key_specs::READ).read_budget().fast().docs(
@@ -48,7 +48,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::read::<Exists>("bf.exists", exactly(3), key_specs::READ)
             .read_budget()
             .fast()
-            .docs("1.0.0", BY_HASHES, "Tells whether an item may have been added.", "key item"),
+            .docs("1.0.0", BY_HASHES, "Checks whether an item may have been added.", "key item"),
         Command::read::<Info>("bf.info", at_least(2), key_specs::READ).read_budget().fast().docs(
             "1.0.0",
             "O(1)",
@@ -61,7 +61,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
             .docs(
                 "1.0.0",
                 BY_HASHES,
-                "Adds items to a Bloom filter, creating it as told.",
+                "Adds items to a Bloom filter, creating it with the given options.",
                 "key [CAPACITY capacity:integer] [ERROR error-rate:double] \
                  [EXPANSION expansion:integer] [NOCREATE] [NONSCALING] ITEMS item...",
             ),
@@ -81,7 +81,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::read::<MExists>("bf.mexists", at_least(3), key_specs::READ).read_budget().docs(
             "1.0.0",
             BY_HASHES,
-            "Tells of each item whether it may have been added.",
+            "Checks whether each item may have been added.",
             "key item...",
         ),
         Command::write::<Reserve>("bf.reserve", at_least(4), key_specs::CREATE)

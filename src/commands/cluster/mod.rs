@@ -123,7 +123,7 @@ static CLUSTER: &[Command] = &Command::family(
         ask("cluster|slots", exactly(2), |_| Ok(AdminVerb::Cluster(ClusterVerb::Slots)))
             .tips(CHANGES)
             .deprecated("7.0.0", "`CLUSTER SHARDS`")
-            .docs("3.0.0", N_NODES, "Lists the slots and who serves them.", ""),
+            .docs("3.0.0", N_NODES, "Lists slot ranges and the nodes that serve them.", ""),
     ],
 );
 
@@ -133,18 +133,18 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::session("asking", exactly(1), |_| Ok(SessionVerb::Asking))
             .fast()
             .category(Category::Connection)
-            .docs("3.0.0", "O(1)", "Says that the client was sent here by -ASK.", ""),
+            .docs("3.0.0", "O(1)", "Marks the next request as redirected by -ASK.", ""),
         Command::container("cluster", CLUSTER).docs(
             "3.0.0",
             "Depends on subcommand.",
-            "Tells clients where keys are.",
+            "Reports the cluster topology and slot ownership.",
             "",
         ),
         Command::session("readonly", exactly(1), |_| Ok(SessionVerb::ReadOnly))
             .any_time()
             .fast()
             .category(Category::Connection)
-            .docs("3.0.0", "O(1)", "Lets replicas answer reads, at the level session.", ""),
+            .docs("3.0.0", "O(1)", "Allows replica reads with session consistency.", ""),
         Command::session("readwrite", exactly(1), |_| Ok(SessionVerb::ReadWrite))
             .any_time()
             .fast()
@@ -168,7 +168,7 @@ const fn refused(
     refusal: fn(&mut Args<'_>) -> Result<AdminVerb, ReplyError>,
     syntax: &'static str,
 ) -> Command {
-    let summary = "Is refused, and says which command of talus to use.";
+    let summary = "Unsupported; the error names the talus command to use.";
     ask(name, arity, refusal).for_admins().no_script().docs("3.0.0", "O(1)", summary, syntax)
 }
 

@@ -46,11 +46,16 @@ static SENTINEL: &[Command] = &Command::family(
     [
         ask("sentinel|ckquorum", exactly(3), |args| about(args, Question::Quorum))
             .tips(CHANGES)
-            .docs("2.8.4", N_NODES, "Tells whether enough voters are there for an election.", NAME),
+            .docs(
+                "2.8.4",
+                N_NODES,
+                "Checks whether enough voters are reachable for an election.",
+                NAME,
+            ),
         ask("sentinel|failover", exactly(3), |args| about(args, Question::Failover))
             .for_admins()
             .no_script()
-            .docs("2.8.4", N_NODES, "Hands leadership over.", NAME),
+            .docs("2.8.4", N_NODES, "Transfers leadership.", NAME),
         ask("sentinel|get-master-addr-by-name", exactly(3), |args| about(args, Question::Address))
             .tips(CHANGES)
             .docs("2.8.4", "O(1)", "Returns the address of the leader.", NAME),
@@ -63,7 +68,7 @@ static SENTINEL: &[Command] = &Command::family(
         ask("sentinel|is-master-down-by-addr", exactly(6), is_down).tips(CHANGES).docs(
             "2.8.4",
             "O(1)",
-            "Tells whether the leader is at an address, and is down.",
+            "Checks whether the leader at an address is down.",
             "ip port:integer current-epoch:integer runid",
         ),
         ask("sentinel|master", exactly(3), |args| about(args, Question::Master))
@@ -96,7 +101,7 @@ pub(crate) static TABLE: &[Command] = &Command::family(
     [Command::container("sentinel", SENTINEL).docs(
         "2.8.4",
         "Depends on subcommand.",
-        "Tells clients who leads.",
+        "Provides leader discovery for Sentinel clients.",
         "",
     )],
 );

@@ -29,7 +29,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
         cache("client|caching", exactly(3), tracking::caching).docs(
             "6.0.0",
             "O(1)",
-            "Says whether what the next request reads is cached.",
+            "Sets whether the next request's keys are tracked.",
             "{YES | NO}",
         ),
         own("client|consistency", at_least(2), consistency::consistency)
@@ -37,7 +37,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
             .docs(
                 SINCE_TALUS,
                 "O(1)",
-                "Chooses or returns the read level of the connection.",
+                "Sets or returns the connection's read consistency.",
                 "[LINEARIZABLE | LEASE | SESSION | BOUNDED milliseconds:integer | STALE]",
             ),
         own("client|getname", exactly(2), |_| Ok(SessionVerb::ClientGetName)).docs(
@@ -59,7 +59,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
         own("client|id", exactly(2), |_| Ok(SessionVerb::ClientId)).docs(
             "5.0.0",
             "O(1)",
-            "Returns the number of the connection.",
+            "Returns the connection ID.",
             "",
         ),
         own("client|info", exactly(2), |_| Ok(SessionVerb::ClientInfo))
@@ -74,7 +74,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
         position("client|lastindex", at_least(2), consistency::last_index).docs(
             SINCE_TALUS,
             "O(1)",
-            "Has writes tell their log index, or returns that of the last one.",
+            "Enables log index tracking, or returns the last write's index.",
             "[ON | OFF | ATTRIBUTE]",
         ),
         others("client|list", at_least(2), list).tips(&["nondeterministic_output"]).docs(
@@ -91,11 +91,16 @@ pub(super) static TABLE: &[Command] = &Command::family(
         own("client|no-touch", exactly(3), |args| {
             Ok(SessionVerb::ClientNoTouch(args.either("ON", "OFF").ok_or(ReplyError::Syntax)?))
         })
-        .docs("7.2.0", "O(1)", "Lets reads not count as uses of a key.", "{ON | OFF}"),
+        .docs(
+            "7.2.0",
+            "O(1)",
+            "Stops reads from updating key access statistics.",
+            "{ON | OFF}",
+        ),
         others("client|pause", at_least(3), pause).docs(
             "2.9.50",
             "O(1)",
-            "Holds back requests for a time.",
+            "Pauses client requests for a given time.",
             "timeout:integer [WRITE | ALL]",
         ),
         own("client|reply", exactly(3), reply).docs(
@@ -107,7 +112,12 @@ pub(super) static TABLE: &[Command] = &Command::family(
         own("client|seq", exactly(3), consistency::sequence)
             .no_multi()
             .since_level(SESSIONS_LEVEL)
-            .docs(SINCE_TALUS, "O(1)", "Numbers the next write of a session.", "number:integer"),
+            .docs(
+                SINCE_TALUS,
+                "O(1)",
+                "Sets the sequence number of a session's next write.",
+                "number:integer",
+            ),
         own("client|session", exactly(3), consistency::session)
             .no_multi()
             .since_level(SESSIONS_LEVEL)
@@ -120,7 +130,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
         own("client|setinfo", exactly(4), set_info).docs(
             "7.2.0",
             "O(1)",
-            "Says which library the client uses.",
+            "Records the client library's name or version.",
             "{LIB-NAME libname | LIB-VER libver}",
         ),
         own("client|setname", exactly(3), |args| {
@@ -131,13 +141,13 @@ pub(super) static TABLE: &[Command] = &Command::family(
             .docs(
                 SINCE_TALUS,
                 "O(1)",
-                "Returns a token for all that the connection has written and read.",
+                "Returns a consistency token for the connection's reads and writes.",
                 "",
             ),
         cache("client|tracking", at_least(3), tracking::tracking).docs(
             "6.0.0",
             "O(N^2) where N is the number of prefixes",
-            "Asks to be told when cached keys change.",
+            "Turns client-side cache invalidation on or off.",
             tracking::SYNTAX,
         ),
         cache("client|trackinginfo", exactly(2), |_| Ok(AdminVerb::Tracking(TrackingVerb::Info)))
@@ -145,13 +155,13 @@ pub(super) static TABLE: &[Command] = &Command::family(
         others("client|unblock", at_least(3), unblock).docs(
             "5.0.0",
             "O(log N) where N is the number of connections",
-            "Answers a connection that waits.",
+            "Unblocks a blocked connection.",
             "client-id:integer [TIMEOUT | ERROR]",
         ),
         others("client|unpause", exactly(2), |_| Ok(AdminVerb::ClientUnpause)).docs(
             "6.2.0",
-            "O(N) where N is the number of connections held back",
-            "Lets requests pass again.",
+            "O(N) where N is the number of paused connections",
+            "Resumes paused clients.",
             "",
         ),
         position("client|waittoken", exactly(3), |args| {
@@ -160,7 +170,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
         .docs(
             SINCE_TALUS,
             "O(1)",
-            "Waits until this node has what a token stands for.",
+            "Waits until this node has caught up to a token.",
             "token",
         ),
     ],

@@ -24,7 +24,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
             .docs(
                 "1.0.0",
                 "O(N) where N is the number of passwords of the user",
-                "Says who the client is.",
+                "Authenticates the connection.",
                 "[username] password",
             ),
         Command::container("client", client::TABLE).docs(
@@ -48,7 +48,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
             .docs(
                 "6.0.0",
                 "O(1)",
-                "Chooses the protocol, and says who the client is.",
+                "Selects the protocol and optionally authenticates.",
                 "[protover:integer [AUTH username password] [SETNAME clientname]]",
             ),
         Command::local::<Ping>("ping", at_least(1))
@@ -74,7 +74,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
             .fast()
             .no_auth()
             .allow_busy()
-            .docs("6.2.0", "O(1)", "Makes the connection as it was when it opened.", ""),
+            .docs("6.2.0", "O(1)", "Restores the connection's initial state.", ""),
         Command::session("select", exactly(2), |args| Ok(SessionVerb::Select(args.database()?)))
             .any_time()
             .fast()

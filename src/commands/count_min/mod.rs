@@ -43,7 +43,7 @@ pub(super) static TABLE: &[Command] =
                 .docs(
                     "2.0.0",
                     "O(1)",
-                    "Creates a sketch of a size.",
+                    "Creates a sketch with the given dimensions.",
                     "key width:integer depth:integer",
                 ),
             Command::write::<InitByProb>("cms.initbyprob", exactly(4), key_specs::CREATE)
@@ -53,7 +53,7 @@ pub(super) static TABLE: &[Command] =
                 .docs(
                     "2.0.0",
                     "O(1)",
-                    "Creates a sketch of an accuracy.",
+                    "Creates a sketch with the given error bounds.",
                     "key error-rate:double probability:double",
                 ),
             Command::write::<Merge>("cms.merge", at_least(4), key_specs::COMBINE_COUNTED)

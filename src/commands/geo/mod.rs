@@ -18,8 +18,8 @@ use super::key_specs;
 const SEARCH: &str =
     "O(N+log(M)) where N is the number of members in the cells around the area, and M that of all";
 
-const RADIUS_SUMMARY: &str = "Returns the members within a distance from a place, or stores them.";
-const MEMBER_SUMMARY: &str = "Returns the members within a distance from one, or stores them.";
+const RADIUS_SUMMARY: &str = "Returns or stores the members within a radius of a position.";
+const MEMBER_SUMMARY: &str = "Returns or stores the members within a radius of a member.";
 
 const RADIUS_SYNTAX: &str = "key longitude:double latitude:double radius:double {M | KM | FT | MI} \
     [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count:integer [ANY]] [ASC | DESC]";
@@ -48,7 +48,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
             .docs(
                 "3.2.0",
                 "O(log(N)) for each member, where N is the number of members",
-                "Adds members with their places, and moves those that are there.",
+                "Adds members or updates their coordinates.",
                 "key [NX | XX] [CH] {longitude:double latitude:double member}...",
             ),
         Command::read::<GeoDist>("geodist", at_least(4), key_specs::READ).docs(
@@ -60,7 +60,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::read::<GeoHash>("geohash", at_least(2), key_specs::READ).docs(
             "3.2.0",
             "O(N) where N is the number of members asked for",
-            "Returns the places of members as geohashes.",
+            "Returns the positions of members as geohashes.",
             "key [member...]",
         ),
         Command::read::<GeoPos>("geopos", at_least(2), key_specs::READ).docs(
@@ -79,7 +79,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
             .docs(
                 "3.2.10",
                 SEARCH,
-                "Returns the members within a distance from a place.",
+                "Returns the members within a radius of a position.",
                 RADIUS_SYNTAX,
             ),
         Command::write::<Radius<true>>(
@@ -99,7 +99,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
             .docs(
                 "3.2.10",
                 SEARCH,
-                "Returns the members within a distance from one.",
+                "Returns the members within a radius of a member.",
                 MEMBER_SYNTAX,
             ),
         Command::read::<GeoSearch>("geosearch", at_least(7), key_specs::READ).docs(

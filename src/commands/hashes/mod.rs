@@ -49,13 +49,13 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::read::<HExists>("hexists", exactly(3), key_specs::LOOK).fast().docs(
             "2.0.0",
             "O(1)",
-            "Tells whether a field exists.",
+            "Checks whether a field exists.",
             "key field",
         ),
         Command::write::<HExpire>("hexpire", at_least(6), key_specs::CHANGE).fast().docs(
             "7.4.0",
             N_FIELDS,
-            "Lets fields expire after some seconds.",
+            "Sets the TTL of fields in seconds.",
             "key seconds:integer [NX | XX | GT | LT] {FIELDS numfields:integer field...}",
         ),
         Command::write::<HExpireAt>("hexpireat", at_least(6), key_specs::CHANGE)
@@ -64,7 +64,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
             .docs(
                 "7.4.0",
                 N_FIELDS,
-                "Lets fields expire at a time in seconds.",
+                "Sets the expiry time of fields in Unix seconds.",
                 "key unix-time-seconds:unix-time [NX | XX | GT | LT] \
              {FIELDS numfields:integer field...}",
             ),
@@ -141,7 +141,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::write::<HPersist>("hpersist", at_least(5), key_specs::CHANGE).fast().docs(
             "7.4.0",
             N_FIELDS,
-            "Lets fields live as long as their key.",
+            "Removes the TTL of fields.",
             FIELDS,
         ),
         Command::write::<HPExpire>("hpexpire", at_least(6), key_specs::CHANGE)
@@ -150,7 +150,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
             .docs(
                 "7.4.0",
                 N_FIELDS,
-                "Lets fields expire after some milliseconds.",
+                "Sets the TTL of fields in milliseconds.",
                 "key milliseconds:integer [NX | XX | GT | LT] {FIELDS numfields:integer field...}",
             ),
         Command::write::<HPExpireAt>("hpexpireat", at_least(6), key_specs::CHANGE)
@@ -159,7 +159,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
             .docs(
                 "7.4.0",
                 N_FIELDS,
-                "Lets fields expire at a time in milliseconds.",
+                "Sets the expiry time of fields in Unix milliseconds.",
                 "key unix-time-milliseconds:unix-time [NX | XX | GT | LT] \
              {FIELDS numfields:integer field...}",
             ),
@@ -172,7 +172,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::read::<HPTtl>("hpttl", at_least(5), key_specs::READ).fast().tips(RANDOM).docs(
             "7.4.0",
             N_FIELDS,
-            "Returns how many milliseconds fields have left.",
+            "Returns the remaining TTL of fields in milliseconds.",
             FIELDS,
         ),
         Command::sample::<HRandField>("hrandfield", at_least(2), key_specs::READ)
@@ -180,13 +180,13 @@ pub(super) static TABLE: &[Command] = &Command::family(
             .docs(
                 "6.2.0",
                 "O(N) where N is the number of fields returned",
-                "Returns fields chosen at random: different ones, or any number if it is negative.",
+                "Returns random fields; a negative count allows duplicates.",
                 "key [count:integer [WITHVALUES]]",
             ),
         Command::read::<HScan>("hscan", at_least(3), key_specs::READ).tips(RANDOM).docs(
             "2.8.0",
             "O(1) for every call, O(N) for a whole iteration",
-            "Walks over the fields, some at a time.",
+            "Scans the fields of a hash with a cursor.",
             "key cursor:integer [MATCH pattern:pattern] [COUNT count:integer] [NOVALUES]",
         ),
         Command::write::<HSet>("hset", at_least(4), key_specs::CHANGE).denies_oom().fast().docs(
@@ -214,7 +214,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::read::<HTtl>("httl", at_least(5), key_specs::READ).fast().tips(RANDOM).docs(
             "7.4.0",
             N_FIELDS,
-            "Returns how many seconds fields have left.",
+            "Returns the remaining TTL of fields in seconds.",
             FIELDS,
         ),
         Command::read::<HVals>("hvals", exactly(2), key_specs::READ).tips(UNORDERED).docs(

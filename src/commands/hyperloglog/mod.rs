@@ -41,7 +41,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
             .docs(
                 "2.8.9",
                 "O(1)",
-                "Tells how a HyperLogLog is kept: its registers, runs or form.",
+                "Shows the registers or encoding of a HyperLogLog.",
                 "subcommand key",
             ),
         Command::write::<PfMerge>("pfmerge", at_least(2), key_specs::MERGE)
@@ -50,13 +50,13 @@ pub(super) static TABLE: &[Command] = &Command::family(
             .docs(
                 "2.8.9",
                 "O(N) where N is the number of keys",
-                "Adds to a HyperLogLog what was added to others.",
+                "Stores the union of HyperLogLogs.",
                 "destkey:key [sourcekey:key...]",
             ),
         Command::local::<PfSelfTest>("pfselftest", exactly(1)).for_admins().docs(
             "2.8.9",
             "O(1)",
-            "Tries whether HyperLogLogs count.",
+            "Runs a HyperLogLog self-test.",
             "",
         ),
     ],

@@ -46,7 +46,7 @@ static SUBCOMMANDS: &[Command] = &Command::family(
         about::<GetKeysAndFlags>("command|getkeysandflags", at_least(3)).docs(
             "7.0.0",
             "O(N) where N is the number of arguments",
-            "Returns the keys of a request, and what happens to them.",
+            "Returns the keys of a request with their access flags.",
             "command [arg...]",
         ),
         about::<Help>("command|help", exactly(2)).docs("5.0.0", "O(1)", "Prints this help.", ""),

@@ -82,7 +82,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::container("json.debug", DEBUG).docs(
             "1.0.0",
             "Depends on subcommand.",
-            "Tells how documents are kept.",
+            "Inspects how documents are stored.",
             "",
         ),
         Command::write::<Del>("json.del", at_least(2), key_specs::REMOVE_FROM).docs(

@@ -70,7 +70,7 @@ static OBJECT: &[Command] = &Command::family(
             .docs("2.2.3", "O(1)", "Returns how a value is represented.", "key"),
         Command::read::<Frequency>("object|freq", exactly(3), key_specs::LOOK_SECOND)
             .tips(CHANGES)
-            .docs("4.0.0", "O(1)", "Returns how often a key was used lately.", "key"),
+            .docs("4.0.0", "O(1)", "Returns the recent access frequency of a key.", "key"),
         Command::local::<Help>("object|help", exactly(2)).any_time().docs(
             "6.2.0",
             "O(1)",
@@ -79,7 +79,7 @@ static OBJECT: &[Command] = &Command::family(
         ),
         Command::read::<IdleTime>("object|idletime", exactly(3), key_specs::LOOK_SECOND)
             .tips(CHANGES)
-            .docs("2.2.3", "O(1)", "Returns for how long a key was not used.", "key"),
+            .docs("2.2.3", "O(1)", "Returns the idle time of a key.", "key"),
         Command::read::<ReferenceCount>("object|refcount", exactly(3), key_specs::LOOK_SECOND)
             .tips(CHANGES)
             .docs("2.2.3", "O(1)", "Returns how many references a value has.", "key"),
@@ -120,7 +120,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::write::<Expire>("expire", at_least(3), key_specs::CHANGE).fast().docs(
             "1.0.0",
             "O(1)",
-            "Lets a key expire after some seconds.",
+            "Sets the TTL of a key in seconds.",
             "key seconds:integer [NX | XX | GT | LT]",
         ),
         Command::write::<ExpireAt>("expireat", at_least(3), key_specs::CHANGE)
@@ -129,7 +129,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
             .docs(
                 "1.2.0",
                 "O(1)",
-                "Lets a key expire at a time in seconds.",
+                "Sets the expiry time of a key in Unix seconds.",
                 "key unix-time-seconds:unix-time [NX | XX | GT | LT]",
             ),
         Command::read::<ExpireTime>("expiretime", exactly(2), key_specs::READ).fast().docs(
@@ -166,13 +166,13 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::container("object", OBJECT).docs(
             "2.2.3",
             "Depends on subcommand.",
-            "Tells what is known about a value besides its contents.",
+            "Inspects the metadata of a key.",
             "",
         ),
         Command::write::<Persist>("persist", exactly(2), key_specs::CHANGE).fast().docs(
             "2.2.0",
             "O(1)",
-            "Lets a key live for ever.",
+            "Removes the TTL of a key.",
             "key",
         ),
         Command::write::<PExpire>("pexpire", at_least(3), key_specs::CHANGE)
@@ -181,7 +181,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
             .docs(
                 "2.6.0",
                 "O(1)",
-                "Lets a key expire after some milliseconds.",
+                "Sets the TTL of a key in milliseconds.",
                 "key milliseconds:integer [NX | XX | GT | LT]",
             ),
         Command::write::<PExpireAt>("pexpireat", at_least(3), key_specs::CHANGE)
@@ -190,7 +190,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
             .docs(
                 "2.6.0",
                 "O(1)",
-                "Lets a key expire at a time in milliseconds.",
+                "Sets the expiry time of a key in Unix milliseconds.",
                 "key unix-time-milliseconds:unix-time [NX | XX | GT | LT]",
             ),
         Command::read::<PExpireTime>("pexpiretime", exactly(2), key_specs::READ).fast().docs(
@@ -202,16 +202,16 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::read::<PTtl>("pttl", exactly(2), key_specs::READ).fast().tips(CHANGES).docs(
             "2.6.0",
             "O(1)",
-            "Returns how many milliseconds a key has to live.",
+            "Returns the remaining TTL of a key in milliseconds.",
             "key",
         ),
         Command::sample::<RandomKey>("randomkey", exactly(1), key_specs::NO_KEYS)
             .tips(&["request_policy:all_shards", "nondeterministic_output"])
-            .docs("1.0.0", "O(1)", "Returns some key.", ""),
+            .docs("1.0.0", "O(1)", "Returns a random key.", ""),
         Command::write::<Rename>("rename", exactly(3), key_specs::RENAME).event("rename_to").docs(
             "1.0.0",
             "O(1)",
-            "Renames a key, replacing what had the new name.",
+            "Renames a key, overwriting the destination.",
             "key newkey:key",
         ),
         Command::write::<RenameNx>("renamenx", exactly(3), key_specs::RENAME_NEW)
@@ -232,7 +232,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
             .docs(
                 "2.8.0",
                 "O(1) for every call, O(N) for a whole iteration",
-                "Walks over the keys, some at a time.",
+                "Scans the keys with a cursor.",
                 "cursor:integer [MATCH pattern:pattern] [COUNT count:integer] [TYPE type]",
             ),
         Command::write::<Sort>("sort", at_least(2), key_specs::SORT)
@@ -255,13 +255,13 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::read::<Ttl>("ttl", exactly(2), key_specs::READ).fast().tips(CHANGES).docs(
             "1.0.0",
             "O(1)",
-            "Returns how many seconds a key has to live.",
+            "Returns the remaining TTL of a key in seconds.",
             "key",
         ),
         Command::read::<Type>("type", exactly(2), key_specs::LOOK).fast().docs(
             "1.0.0",
             "O(1)",
-            "Returns what kind of value a key holds.",
+            "Returns the type of a key.",
             "key",
         ),
         Command::write::<Del>("unlink", at_least(2), key_specs::REMOVE_ALL)

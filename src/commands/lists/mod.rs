@@ -126,19 +126,14 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::write::<LPush>("lpush", at_least(3), key_specs::INSERT).denies_oom().fast().docs(
             "1.0.0",
             N_PUSHED,
-            "Puts elements before the first one of a list, creating it.",
+            "Prepends elements to a list, creating it if needed.",
             "key element...",
         ),
         Command::write::<LPushX>("lpushx", at_least(3), key_specs::INSERT)
             .denies_oom()
             .fast()
             .event("lpush")
-            .docs(
-                "2.2.0",
-                N_PUSHED,
-                "Puts elements before the first one of a list.",
-                "key element...",
-            ),
+            .docs("2.2.0", N_PUSHED, "Prepends elements to an existing list.", "key element..."),
         Command::read::<LRange>("lrange", exactly(4), key_specs::READ).docs(
             "1.0.0",
             "O(log N + M) where N is the length of the list and M the number of elements returned",
@@ -148,7 +143,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::write::<LRem>("lrem", exactly(4), key_specs::REMOVE_FROM).docs(
             "1.0.0",
             "O(N) where N is the length of the list",
-            "Removes elements that are equal to one.",
+            "Removes elements equal to a given value.",
             "key count:integer element",
         ),
         Command::write::<LSet>("lset", exactly(4), key_specs::CHANGE).denies_oom().docs(
@@ -175,24 +170,19 @@ pub(super) static TABLE: &[Command] = &Command::family(
             .docs(
                 "1.2.0",
                 ANY_PLACE,
-                "Moves the last element of a list before the first one of another, or the same.",
+                "Moves the tail of a list to the head of another or the same list.",
                 "source:key destination:key",
             ),
         Command::write::<RPush>("rpush", at_least(3), key_specs::INSERT).denies_oom().fast().docs(
             "1.0.0",
             N_PUSHED,
-            "Puts elements behind the last one of a list, creating it.",
+            "Appends elements to a list, creating it if needed.",
             "key element...",
         ),
         Command::write::<RPushX>("rpushx", at_least(3), key_specs::INSERT)
             .denies_oom()
             .fast()
             .event("rpush")
-            .docs(
-                "2.2.0",
-                N_PUSHED,
-                "Puts elements behind the last one of a list.",
-                "key element...",
-            ),
+            .docs("2.2.0", N_PUSHED, "Appends elements to an existing list.", "key element..."),
     ],
 );

@@ -60,7 +60,7 @@ static HASHES: &[Command] = &Command::family(
         Command::read::<HScanX>("hscanx", at_least(3), key_specs::READ).docs(
             SINCE,
             N_FIELDS,
-            "Returns fields and values from a name on.",
+            "Returns fields and values, starting at a given field.",
             "key start [MATCH pattern:pattern] [COUNT count:integer]",
         ),
         Command::read::<FieldRange<true>>("pkhrscanrange", at_least(4), key_specs::READ).docs(
@@ -108,7 +108,7 @@ static KEYS: &[Command] = &Command::family(
         Command::read::<ScanX>("scanx", at_least(3), key_specs::NO_KEYS).docs(
             SINCE,
             SEEKS,
-            "Returns keys of a type from a name on.",
+            "Returns keys of a type, starting at a given key.",
             "type start [MATCH pattern:pattern] [COUNT count:integer]",
         ),
         Command::local::<SlotsHashKey>("slotshashkey", at_least(2)).docs(
@@ -128,7 +128,7 @@ static KEYS: &[Command] = &Command::family(
             .docs(
                 SINCE,
                 "O(1) for every call",
-                "Walks over the keys of a slot, some at a time.",
+                "Scans the keys of a slot with a cursor.",
                 "slot:integer cursor:integer [MATCH pattern:pattern] [COUNT count:integer]",
             ),
     ],
@@ -140,7 +140,7 @@ static SERVER: &[Command] = &Command::family(
         Command::container("cache", CACHE).docs(
             SINCE,
             "Depends on subcommand.",
-            "Controls the rows that this node has in memory.",
+            "Manages this node's row cache.",
             "",
         ),
         Command::admin("clearcache", exactly(1), |_| Ok(AdminVerb::Pika(PikaVerb::ClearCache)))
@@ -159,12 +159,12 @@ static SERVER: &[Command] = &Command::family(
             .docs(
                 SINCE,
                 N_KEYS,
-                "As COMPACT: any file may have keys of a range.",
+                "Same as COMPACT, because any file may hold keys in the range.",
                 "databases start end",
             ),
         Command::admin("purgelogsto", at_least(2), admin::purge_log).for_admins().no_script().docs(
             SINCE,
-            "That of SAVE.",
+            "Same as SAVE.",
             "Removes the entries up to an index from the log of this node.",
             "index:integer [databases]",
         ),
@@ -175,7 +175,7 @@ static CACHE: &[Command] = &[
     Command::admin("cache|clear", exactly(3), admin::clear_cache).for_admins().no_script().docs(
         SINCE,
         N_ROWS,
-        "Empties the cache, or forgets its hits and misses.",
+        "Empties the cache, or resets its hit and miss counters.",
         "{DB | HITRATIO}",
     ),
     Command::admin("cache|del", at_least(3), admin::uncache).for_admins().no_script().docs(

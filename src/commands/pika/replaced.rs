@@ -6,12 +6,12 @@ use crate::errors::refuse;
 
 /// Names, and the advice for them.
 const REPLACED: &[(&str, &str)] = &[
-    ("clearreplicationid", "REPLICAOF NO ONE makes a replica a cluster of its own"),
+    ("clearreplicationid", "use REPLICAOF NO ONE to turn a read replica into a standalone cluster"),
     ("dbslaveof", "REPLICAOF replicates all databases together"),
-    ("delbackup", "a snapshot (BGSAVE) replaces the one before by itself"),
+    ("delbackup", "each snapshot (BGSAVE) replaces the previous one automatically"),
     ("disablewal", "every write goes through the log; pipeline writes to load data fast"),
-    ("diskrecovery", "a node with a full disk stops; make room and start it again"),
-    ("dummy padding", "the log needs no fillers; PING tells whether a node answers"),
+    ("diskrecovery", "writes resume automatically once disk space is freed; no restart is needed"),
+    ("dummy padding", "the log needs no padding; use PING to check that a node responds"),
     ("scandb", "use SCAN or SCANX to list keys, INFO keyspace to count them"),
     ("slotsdel slotscleanup slotscleanupoff", "use SLOTSSCAN and DEL to empty a slot"),
     ("slotsreload slotsreloadoff", "keys are stored by slot, so SLOTSSCAN needs no index"),

@@ -64,49 +64,49 @@ pub(super) static TABLE: &[Command] = &Command::family(
         listen("psubscribe", at_least(2), |args| subscribe(args, Topic::Pattern)).docs(
             "2.0.0",
             N_PATTERNS,
-            "Listens to the channels that patterns match.",
+            "Subscribes to channel patterns.",
             "pattern:pattern...",
         ),
         publish("publish", |args| message(args, false)).docs(
             "2.0.0",
             "O(N+M) where N is the number of subscribers and M of patterns that may match",
-            "Tells something to all who listen to a channel.",
+            "Publishes a message to a channel's subscribers.",
             "channel message",
         ),
         Command::container("pubsub", SUBCOMMANDS).docs(
             "2.8.0",
             "Depends on subcommand.",
-            "Tells who listens to what.",
+            "Inspects channels and subscriptions.",
             "",
         ),
         listen("punsubscribe", at_least(1), |args| unsubscribe(args, Topic::Pattern)).docs(
             "2.0.0",
             N_PATTERNS,
-            "Listens no more to what patterns match.",
+            "Unsubscribes from channel patterns.",
             "[pattern:pattern...]",
         ),
         publish("spublish", |args| message(args, true)).with_keys(key_specs::SHARD_CHANNEL).docs(
             "7.0.0",
             "O(N) where N is the number of subscribers",
-            "Tells something to all who listen to a shard channel.",
+            "Publishes a message to a shard channel's subscribers.",
             "shardchannel message",
         ),
         listen("ssubscribe", at_least(2), |args| subscribe(args, Topic::ShardChannel))
             .with_keys(key_specs::SHARD_CHANNELS)
-            .docs("7.0.0", N_CHANNELS, "Listens to shard channels.", "shardchannel..."),
+            .docs("7.0.0", N_CHANNELS, "Subscribes to shard channels.", "shardchannel..."),
         listen("subscribe", at_least(2), |args| subscribe(args, Topic::Channel)).docs(
             "2.0.0",
             N_CHANNELS,
-            "Listens to channels.",
+            "Subscribes to channels.",
             "channel...",
         ),
         listen("sunsubscribe", at_least(1), |args| unsubscribe(args, Topic::ShardChannel))
             .with_keys(key_specs::SHARD_CHANNELS)
-            .docs("7.0.0", N_CHANNELS, "Listens no more to shard channels.", "[shardchannel...]"),
+            .docs("7.0.0", N_CHANNELS, "Unsubscribes from shard channels.", "[shardchannel...]"),
         listen("unsubscribe", at_least(1), |args| unsubscribe(args, Topic::Channel)).docs(
             "2.0.0",
             N_CHANNELS,
-            "Listens no more to channels.",
+            "Unsubscribes from channels.",
             "[channel...]",
         ),
     ],

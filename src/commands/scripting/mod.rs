@@ -90,7 +90,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::container("script", SCRIPT).docs(
             "2.6.0",
             "Depends on the subcommand.",
-            "Manages the scripts that are kept.",
+            "Manages the script cache.",
             "",
         ),
         Command::write::<script::Keep>(KEEP, exactly(2), NO_KEYS).internal().docs(
@@ -115,11 +115,16 @@ static SCRIPT: &[Command] = &Command::family(
             .no_script()
             .no_data()
             .tips(&["request_policy:all_shards", "response_policy:agg_logical_and"])
-            .docs("2.6.0", "O(N)", "Returns which of some scripts are kept.", "sha1 [sha1 ...]"),
+            .docs(
+                "2.6.0",
+                "O(N)",
+                "Checks which of the given scripts are cached.",
+                "sha1 [sha1 ...]",
+            ),
         changes::<script::Flush>("script|flush", at_least(2)).no_data().tips(ALL_NODES).docs(
             "2.6.0",
             "O(N)",
-            "Forgets all scripts.",
+            "Empties the script cache.",
             "[ASYNC | SYNC]",
         ),
         Command::local::<Help>("script|help", exactly(2)).any_time().docs(
@@ -132,11 +137,11 @@ static SCRIPT: &[Command] = &Command::family(
             .no_script()
             .allow_busy()
             .tips(ANY_SHARD)
-            .docs("2.6.0", "O(1)", "Ends the scripts that this node runs as reads.", ""),
+            .docs("2.6.0", "O(1)", "Stops read-only scripts running on this node.", ""),
         changes::<script::Load>("script|load", exactly(3)).no_data().stale().tips(ALL_NODES).docs(
             "2.6.0",
             "O(N)",
-            "Keeps a script, and returns its SHA-1 digest.",
+            "Caches a script and returns its SHA-1 digest.",
             "script",
         ),
     ],
@@ -171,7 +176,7 @@ static FUNCTION: &[Command] = &Command::family(
             .no_script()
             .allow_busy()
             .tips(ANY_SHARD)
-            .docs("7.0.0", "O(1)", "Ends the functions that this node runs as reads.", ""),
+            .docs("7.0.0", "O(1)", "Stops read-only functions running on this node.", ""),
         Command::read::<function::List>("function|list", at_least(2), NO_KEYS)
             .no_script()
             .no_data()
@@ -191,7 +196,7 @@ static FUNCTION: &[Command] = &Command::family(
         changes::<function::Restore>("function|restore", at_least(3)).denies_oom().docs(
             "7.0.0",
             "O(N)",
-            "Creates the libraries of a dump.",
+            "Restores libraries from a dump.",
             "serialized-value [FLUSH | APPEND | REPLACE]",
         ),
         Command::admin("function|stats", exactly(2), |_| Ok(AdminVerb::FunctionStats))
@@ -202,7 +207,7 @@ static FUNCTION: &[Command] = &Command::family(
                 "request_policy:all_shards",
                 "response_policy:special",
             ])
-            .docs("7.0.0", "O(N)", "Returns which function runs, and how many there are.", ""),
+            .docs("7.0.0", "O(N)", "Reports the running function and function counts.", ""),
     ],
 );
 

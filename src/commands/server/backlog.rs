@@ -20,7 +20,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
         syncs("psync", exactly(3), psync).docs(
             "2.8.0",
             ALL_DATA,
-            "Feeds a replica, from where it has left off if that is still kept.",
+            "Streams changes to a Redis replica, resuming from the backlog if possible.",
             "replicationid offset:integer",
         ),
         Command::admin("replconf", at_least(1), replconf)
@@ -29,7 +29,12 @@ pub(super) static TABLE: &[Command] = &Command::family(
             .any_time()
             .allow_busy()
             .since_level(MIGRATION_LEVEL)
-            .docs("3.0.0", "O(1)", "Tells what a replica is and can.", "[option value]..."),
+            .docs(
+                "3.0.0",
+                "O(1)",
+                "Declares a Redis replica's options and capabilities.",
+                "[option value]...",
+            ),
         syncs("sync", exactly(1), |_| Ok(AdminVerb::Sync(SyncFrom::Start))).docs(
             "1.0.0",
             ALL_DATA,
@@ -39,7 +44,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::write::<Ping>("talus.ping", exactly(1), NO_KEYS)
             .internal()
             .since_level(MIGRATION_LEVEL)
-            .docs("7.2.0", "O(1)", "Shows replicas of Redis that the cluster lives.", ""),
+            .docs("7.2.0", "O(1)", "Sends a heartbeat to Redis replicas.", ""),
     ],
 );
 
@@ -52,7 +57,7 @@ pub(super) const BACKLOG: Command = Command::write::<Limit>("talus|backlog", exa
     .docs(
         "7.2.0",
         "O(1)",
-        "Keeps so many bytes of the latest changes; 0 keeps none.",
+        "Sets the change backlog size in bytes; 0 disables it.",
         "bytes:integer",
     );
 

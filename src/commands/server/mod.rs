@@ -41,13 +41,13 @@ static MEMORY: &[Command] = &Command::family(
         ),
         Command::admin("memory|malloc-stats", exactly(2), |_| Ok(AdminVerb::MemoryMallocStats))
             .tips(OWN_OUTPUT)
-            .docs("4.0.0", "Depends on the allocator", "Prints what the allocator says.", ""),
+            .docs("4.0.0", "Depends on the allocator", "Prints allocator statistics.", ""),
         Command::admin("memory|purge", exactly(2), |_| Ok(AdminVerb::MemoryPurge))
             .tips(EVERY_SHARD)
-            .docs("4.0.0", "Depends on the allocator", "Gives free memory back.", ""),
+            .docs("4.0.0", "Depends on the allocator", "Releases unused memory.", ""),
         Command::admin("memory|stats", exactly(2), |_| Ok(AdminVerb::MemoryStats))
             .tips(OWN_OUTPUT)
-            .docs("4.0.0", "O(1)", "Tells where memory is.", ""),
+            .docs("4.0.0", "O(1)", "Reports memory usage.", ""),
         MEMORY_USAGE,
     ],
 );
@@ -110,7 +110,7 @@ static NODE: &[Command] = &Command::family(
         Command::container("latency", latency::TABLE).docs(
             "2.8.13",
             "Depends on subcommand.",
-            "Tells what took long, and when.",
+            "Reports latency spikes and histograms.",
             "",
         ),
         Command::local::<lolwut::Lolwut>("lolwut", at_least(1))
@@ -120,13 +120,13 @@ static NODE: &[Command] = &Command::family(
             .docs(
                 "5.0.0",
                 "O(1)",
-                "Draws a picture, and tells the version.",
+                "Draws a picture and prints the version.",
                 "[VERSION version:integer]",
             ),
         Command::container("memory", MEMORY).docs(
             "4.0.0",
             "Depends on subcommand.",
-            "Tells where memory is.",
+            "Reports memory usage.",
             "",
         ),
         Command::container("module", MODULE).docs(
@@ -149,7 +149,7 @@ static NODE: &[Command] = &Command::family(
         Command::container("talus", TALUS).docs(
             "7.2.0",
             "Depends on subcommand.",
-            "What only Talus has.",
+            "Talus-specific commands.",
             "",
         ),
         Command::write::<Limits>("talus.limits", at_least(3), key_specs::NO_KEYS).internal().docs(

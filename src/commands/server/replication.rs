@@ -9,7 +9,7 @@ use crate::verbs::Failover;
 use crate::{AdminVerb, Args, Result};
 
 const REPLICAOF_SYNTAX: &str = "{host port:integer | NO ONE}";
-const REPLICAOF_SUMMARY: &str = "Makes the node a replica of a cluster, or frees it.";
+const REPLICAOF_SUMMARY: &str = "Makes the node a read replica of a cluster, or detaches it.";
 
 pub(super) static TABLE: &[Command] = &Command::family(
     Group::Server,
@@ -17,7 +17,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::admin("failover", at_least(1), failover).for_admins().no_script().stale().docs(
             "6.2.0",
             "O(1)",
-            "Hands leadership over.",
+            "Transfers leadership.",
             "[TO {host port:integer [FORCE]}] [ABORT] [TIMEOUT milliseconds:integer]",
         ),
         Command::admin("replicaof", exactly(3), replica_of)
@@ -32,7 +32,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
             .no_script()
             .any_time()
             .fast()
-            .docs("2.8.12", "O(1)", "Returns the node's place in replication.", ""),
+            .docs("2.8.12", "O(1)", "Reports whether the node is a master or a replica.", ""),
         Command::admin("slaveof", exactly(3), replica_of)
             .for_admins()
             .no_script()

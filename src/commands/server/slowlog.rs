@@ -37,7 +37,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
             .for_admins()
             .any_time()
             .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
-            .docs("2.2.12", "O(N)", "Forgets the slow requests.", ""),
+            .docs("2.2.12", "O(N)", "Clears the slow log.", ""),
     ],
 );
 

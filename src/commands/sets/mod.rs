@@ -79,7 +79,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::read::<SIsMember>("sismember", exactly(3), key_specs::LOOK).fast().docs(
             "1.0.0",
             "O(1)",
-            "Tells whether a set has a member.",
+            "Checks whether a set contains a member.",
             "key member",
         ),
         Command::read::<SMembers>("smembers", exactly(2), key_specs::READ).tips(ANY_ORDER).docs(
@@ -91,7 +91,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::read::<SMIsMember>("smismember", at_least(3), key_specs::READ).fast().docs(
             "6.2.0",
             "O(N) where N is the number of members asked for",
-            "Tells of several strings whether a set has them as members.",
+            "Checks whether a set contains each of the given members.",
             "key member...",
         ),
         Command::write::<SMove>("smove", exactly(4), key_specs::TRANSFER)
@@ -126,7 +126,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::read::<SScan>("sscan", at_least(3), key_specs::READ).tips(ANY_OUTPUT).docs(
             "2.8.0",
             "O(1) for every call, O(N) for a whole iteration",
-            "Walks over the members of a set, some at a time.",
+            "Scans the members of a set with a cursor.",
             "key cursor:integer [MATCH pattern:pattern] [COUNT count:integer]",
         ),
         Command::read::<Combine<Union>>("sunion", at_least(2), key_specs::READ_ALL)

@@ -175,7 +175,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::read::<ZRange>("zrange", at_least(4), key_specs::READ).docs(
             "1.2.0",
             RANGE,
-            "Returns the members of a part.",
+            "Returns members by rank, score or lexicographic range.",
             RANGE_SYNTAX,
         ),
         Command::read::<RangeBy<Member, false>>("zrangebylex", at_least(4), key_specs::READ)
@@ -199,13 +199,13 @@ pub(super) static TABLE: &[Command] = &Command::family(
             .docs(
                 "6.2.0",
                 "O(log(N)+M) where N is the number of members, and M of those stored",
-                "Stores the members of a part.",
+                "Stores members selected by rank, score or lexicographic range.",
                 STORE_RANGE_SYNTAX,
             ),
         Command::read::<ZRank>("zrank", at_least(3), key_specs::READ).fast().docs(
             "2.0.0",
             "O(log(N)) where N is the number of members",
-            "Returns how many members come before one.",
+            "Returns a member's rank, lowest score first.",
             "key member [WITHSCORE]",
         ),
         Command::write::<ZRem>("zrem", at_least(3), key_specs::REMOVE_FROM).fast().docs(
@@ -257,7 +257,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::read::<ZRevRank>("zrevrank", at_least(3), key_specs::READ).fast().docs(
             "2.0.0",
             "O(log(N)) where N is the number of members",
-            "Returns how many members come after one.",
+            "Returns a member's rank, highest score first.",
             "key member [WITHSCORE]",
         ),
         Command::read::<ZScan>("zscan", at_least(3), key_specs::READ)
@@ -265,7 +265,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
             .docs(
                 "2.8.0",
                 "O(1) for every call, O(N) for all members",
-                "Goes through members and scores, some at a time.",
+                "Scans members and scores with a cursor.",
                 "key cursor:integer [MATCH pattern:pattern] [COUNT count:integer]",
             ),
         Command::read::<ZScore>("zscore", exactly(3), key_specs::READ).fast().docs(

@@ -56,7 +56,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::write::<XAck>("xack", at_least(4), key_specs::CHANGE).fast().no_event().docs(
             "5.0.0",
             "O(log(N)) for each id, where N is the number of entries not acknowledged",
-            "Acknowledges entries that a consumer of a group got.",
+            "Acknowledges entries delivered to a consumer group.",
             "key group id...",
         ),
         Command::write::<XAdd>("xadd", at_least(5), key_specs::CHANGE)
@@ -76,7 +76,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
             .no_event().docs(
                 "6.2.0",
                 "O(M*log(N)) where N is the number of entries not acknowledged, and M is COUNT",
-                "Lets a consumer take over entries that others have not acknowledged for long.",
+                "Scans for idle pending entries and assigns them to a consumer.",
                 "key group consumer min-idle-time start [COUNT count:integer] [JUSTID]",
             ),
         Command::write::<XClaim>("xclaim", at_least(6), key_specs::CHANGE)
@@ -85,7 +85,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
             .no_event().docs(
                 "5.0.0",
                 "O(log(N)) for each id, where N is the number of entries not acknowledged",
-                "Lets a consumer take over entries that others have not acknowledged.",
+                "Assigns pending entries to a consumer.",
                 XCLAIM_SYNTAX,
             ),
         Command::write::<XDel>("xdel", at_least(3), key_specs::REMOVE_FROM).fast().docs(
@@ -97,13 +97,13 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::container("xgroup", XGROUP).docs(
             "5.0.0",
             "Depends on subcommand.",
-            "Makes, changes and removes groups of consumers.",
+            "Manages consumer groups.",
             "",
         ),
         Command::container("xinfo", XINFO).docs(
             "5.0.0",
             "Depends on subcommand.",
-            "Tells about streams, groups and consumers.",
+            "Describes streams, groups and consumers.",
             "",
         ),
         Command::read::<XLen>("xlen", exactly(2), key_specs::LOOK).fast().docs(
@@ -143,7 +143,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
                 "5.0.0",
                 "O(log(N)+M) for each stream, where N is the number of entries, and M of those \
                  returned",
-                "Returns entries that nobody else in the group has got, or those of the consumer.",
+                "Reads a group's undelivered entries, or the consumer's pending entries.",
                 XREADGROUP_SYNTAX,
             ),
         Command::read::<XRevRange>("xrevrange", at_least(4), key_specs::READ).docs(
@@ -158,7 +158,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
             .docs(
                 "5.0.0",
                 "O(1)",
-                "Sets the id that those of new entries must be greater than.",
+                "Sets the last generated ID of a stream.",
                 "key last-id [ENTRIESADDED entries-added:integer] [MAXDELETEDID max-deleted-id]",
             ),
         Command::write::<XTrim>("xtrim", at_least(4), key_specs::REMOVE_FROM).tips(UNSTABLE).docs(
@@ -179,7 +179,7 @@ static XGROUP: &[Command] = &Command::family(
             .docs(
                 "5.0.0",
                 "O(log(N)) where N is the number of groups",
-                "Makes a group that has read up to an id.",
+                "Creates a consumer group starting after an ID.",
                 "key group {id | $} [MKSTREAM] [ENTRIESREAD entries-read:integer]",
             ),
         Command::write::<group::CreateConsumer>(
@@ -191,7 +191,7 @@ static XGROUP: &[Command] = &Command::family(
         .docs(
             "6.2.0",
             "O(log(N)) where N is the number of consumers",
-            "Makes a consumer, unless there is one of that name.",
+            "Creates a consumer unless it exists.",
             "key group consumer",
         ),
         Command::write::<group::DeleteConsumer>(
@@ -203,7 +203,7 @@ static XGROUP: &[Command] = &Command::family(
         .docs(
             "5.0.0",
             "O(N) where N is the number of entries that it has not acknowledged",
-            "Removes a consumer, and counts what it has not acknowledged.",
+            "Removes a consumer and returns its number of pending entries.",
             "key group consumer",
         ),
         Command::write::<group::Destroy>(
@@ -243,13 +243,13 @@ static XINFO: &[Command] = &Command::family(
             .docs(
                 "5.0.0",
                 "O(N) where N is the number of consumers",
-                "Tells about the consumers of a group.",
+                "Describes the consumers of a group.",
                 "key group",
             ),
         Command::read::<info::Groups>("xinfo|groups", exactly(3), key_specs::READ_SECOND).docs(
             "5.0.0",
             "O(N) where N is the number of groups",
-            "Tells about the groups of a stream.",
+            "Describes the groups of a stream.",
             "key",
         ),
         Command::local::<Help>("xinfo|help", exactly(2)).any_time().docs(
@@ -261,7 +261,7 @@ static XINFO: &[Command] = &Command::family(
         Command::read::<info::About>("xinfo|stream", at_least(3), key_specs::READ_SECOND).docs(
             "5.0.0",
             "O(1), with FULL O(N) where N is the number of entries and consumers shown",
-            "Tells about a stream.",
+            "Describes a stream.",
             "key [FULL [COUNT count:integer]]",
         ),
     ],

@@ -41,7 +41,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
             .any_time()
             .fast()
             .allow_busy()
-            .docs("2.2.0", "O(1)", "Forgets the watched keys.", ""),
+            .docs("2.2.0", "O(1)", "Stops watching all keys.", ""),
         Command::session("watch", at_least(2), |args| {
             Ok(SessionVerb::Watch { keys: args.rest().to_vec() })
         })

@@ -79,7 +79,7 @@ fn check_clock(connection: &mut Connection, log_time: Millis) -> io::Result<()> 
     match seconds.saturating_mul(1000).saturating_add(micros / 1000) >= log_time {
         true => Ok(()),
         false => Err(io::Error::other(
-            "its clock is behind, and has yet to pass the start of the migration",
+            "the source's clock is behind and has not reached the start time of the migration",
         )),
     }
 }
@@ -89,7 +89,8 @@ pub fn end_of_copy(input: &mut impl BufRead) -> io::Result<End> {
     let line = line(input)?;
     let mark = line.strip_prefix("$EOF:").map(|mark| End::At(mark.into()));
     let length = || line.strip_prefix('$')?.parse().ok().map(End::After);
-    mark.or_else(length).ok_or_else(|| io::Error::other(format!("no copy is sent: {line}")))
+    mark.or_else(length)
+        .ok_or_else(|| io::Error::other(format!("the source did not send an RDB snapshot: {line}")))
 }
 
 /// The next line that is not empty: by those a master says that it is at work.

@@ -61,7 +61,7 @@ pub fn delete_all() -> Vec<(u32, Request)> {
 }
 
 fn unwanted() -> io::Error {
-    io::Error::other("this node is to follow no longer")
+    io::Error::other("this node no longer runs the migration")
 }
 
 struct Follower<'f> {
@@ -149,7 +149,7 @@ impl Follower<'_> {
             }
         };
         if !is_at_end {
-            return Err(invalid("the copy does not end where the source has said"));
+            return Err(invalid("the RDB snapshot does not end where the source announced"));
         }
         self.flush()?;
         let (epoch, replication_id) = (rand::random(), Some(replication_id));
@@ -197,7 +197,9 @@ impl Follower<'_> {
                 code if PASSING.contains(&code) => {}
                 code if LASTING.contains(&code) => self.note(&error.to_string(), false),
                 OUTDATED => {
-                    return Err(io::Error::other("an earlier leader has gone on meanwhile"));
+                    return Err(io::Error::other(
+                        "a previous leader advanced the migration concurrently",
+                    ));
                 }
                 _ => return Err(invalid(error)),
             }

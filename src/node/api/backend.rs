@@ -176,8 +176,10 @@ fn not_admitted(error: &ReplyError) -> Refusal {
         ReplyError::NoPerm(_) | ReplyError::Busy(_) => {
             Refusal::new(Code::Forbidden, error.to_string())
         }
-        _ => Refusal::new(Code::NoLeader, format!("the user's rights are not known: {error}"))
-            .help("without a quorum, use admin.token, or ask on the node's own machine"),
+        _ => Refusal::new(Code::NoLeader, format!("cannot check the user's permissions: {error}"))
+            .help(
+                "without a quorum, use admin.token or send the request from the node's own machine",
+            ),
     }
 }
 
@@ -330,7 +332,7 @@ impl AdminBackend for Backend {
 pub(crate) fn stay(replica: &Replica) -> Result<(), Refusal> {
     let Some(barred) = replica.barred() else { return Ok(()) };
     let text = barred.why(&format!("node {}", replica.identity.node));
-    let help = format!("ask another node; {}", barred.help());
+    let help = format!("use another node; {}", barred.help());
     Err(Refusal::new(Code::Removed, text).help(help))
 }
 

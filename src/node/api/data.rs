@@ -29,7 +29,7 @@ pub(crate) async fn changes(
     let client = client_of(server, &reader, &["TALUS", "CHANGES"]).await?;
     talus_server::poll_changes(server, client.as_ref(), watch).await.map_err(|error| match error {
         FeedError::NotKept(why) => Refusal::new(Code::NotKept, why)
-            .help("export the data, and ask for the changes after its log index"),
+            .help("export the data, then request the changes after the export's log index"),
         FeedError::Refused(error) => refusal(error),
     })
 }
@@ -54,12 +54,12 @@ async fn client_of(
 fn refusal(error: ReplyError) -> Refusal {
     match error {
         ReplyError::WrongPass | ReplyError::NoAuth => {
-            Refusal::new(Code::Unauthorized, "the user or the password is missing or wrong")
+            Refusal::new(Code::Unauthorized, "missing or invalid user name or password")
         }
         ReplyError::NoPerm(_) | ReplyError::Busy(_) => {
             Refusal::new(Code::Forbidden, error.to_string())
         }
         ReplyError::Raw(text) if text.starts_with("ERR") => Refusal::new(Code::BadRequest, text),
-        _ => Refusal::new(Code::NoLeader, error.to_string()).help("ask again, or another node"),
+        _ => Refusal::new(Code::NoLeader, error.to_string()).help("retry, or use another node"),
     }
 }

@@ -31,8 +31,8 @@ const FAREWELL_MAX: Duration = Duration::from_millis(500);
 
 const NEEDS_PROOF: &str =
     "neither a cluster secret (raft.secret_file) nor a certificate (tls.cluster)";
-const PROTECTED: &str = "in protected mode a node of another machine needs a cluster secret \
-     (raft.secret_file) or a certificate (tls.cluster), on both sides";
+const PROTECTED: &str = "in protected mode, a node on another machine needs a cluster secret \
+     (raft.secret_file) or a certificate (tls.cluster); configure it on both nodes";
 
 /// The connections that are let in.
 pub(crate) fn admitted(
@@ -56,7 +56,7 @@ async fn admit(server: Arc<Server>, mut stream: TcpStream) -> io::Result<Box<dyn
         }
         // Anything but TLS tells it; silence might be a crash.
         stream.write_all(b"no TLS here\n").await?;
-        return Err(refusal(format!("it speaks TLS, and this node has {NEEDS_PROOF}")));
+        return Err(refusal(format!("the peer uses TLS, but this node has {NEEDS_PROOF}")));
     }
     let (from, to) = (stream.peer_addr()?.ip(), stream.local_addr()?.ip());
     let members = server.replica.load().consensus.status().members.into_values();
@@ -107,7 +107,9 @@ pub(crate) fn warnings(server: &Server, node: raft::NodeId) -> impl Iterator<Ite
     let config = server.config.config();
     let is_exposed = config.rpc_bindings().iter().any(|it| !it.address.ip().is_loopback());
     let plain = match config.nodes_use_tls() {
-        true => config.raft.allow_plain.then_some("turn raft.allow_plain off when all can do it"),
+        true => {
+            config.raft.allow_plain.then_some("turn raft.allow_plain off once all nodes use TLS")
+        }
         false => is_exposed.then_some("set raft.secret_file or tls.cluster"),
     };
     let plain = plain.map(|help| format!("node {node} talks to nodes without TLS; {help}"));

@@ -96,14 +96,17 @@ async fn converse(mut guest: Guest, db: u32, requests: &[Request]) -> Result<Vec
 
 fn unanswered(why: impl ToString) -> Refusal {
     Refusal::new(Code::Timeout, why.to_string())
-        .help("what was asked for may have happened; ask for less, or use redis-cli")
+        .help("the commands may have been executed; send a smaller request, or use redis-cli")
 }
 
 /// Not as unauthorized: the caller keeps all other rights.
 fn not_let_in(error: ReplyError) -> Refusal {
     match error {
-        ReplyError::NoAuth => Refusal::new(Code::Forbidden, "data needs the password of a user")
-            .help("sign in as a user: neither the token nor being on this machine opens it"),
+        ReplyError::NoAuth => {
+            Refusal::new(Code::Forbidden, "data access requires a user's password").help(
+                "sign in as a user: admin.token and loopback access do not authorize this request",
+            )
+        }
         _ => Refusal::new(Code::Forbidden, error.to_string()),
     }
 }

@@ -163,7 +163,7 @@ pub(crate) async fn ask_leader_of<T: DeserializeOwned>(
         first_failure.get_or_insert_with(Instant::now);
         sleep(PAUSE).await;
     }
-    let text = format!("no leader of shard {first} answers");
+    let text = format!("cannot reach a leader of shard {first}");
     Err(Refusal::new(Code::NoLeader, text).help("`talus cluster shards` shows its replicas"))
 }
 
@@ -236,7 +236,8 @@ pub(crate) async fn take_out(
     let taken = tokio::spawn(async move {
         let marked = Arc::clone(&replica);
         if let Ok(Err(error)) = tokio::task::spawn_blocking(move || marked.mark(mark)).await {
-            tracing::error!(%error, "do not restart this node: it would serve again");
+            tracing::error!(%error, "cannot record on disk that this node is out of service; \
+                 do not restart it, or it would serve clients again");
         }
         if let Some(barred) = Barred::by_marks(&replica.marked()) {
             server.bar(&replica, barred);

@@ -210,7 +210,10 @@ async fn admit(
             let current = Arc::clone(&replica.current);
             let may = move || match current.load().level() {
                 level if level <= known => Ok(()),
-                level => Err(format!("the log has feature level {level}, the node knows {known}")),
+                level => Err(format!(
+                    "the cluster is at feature level {level}, but the node supports only level \
+                     {known}; upgrade the node"
+                )),
             };
             consensus.add_learner_if(id, node, may).await.map(|()| id)
         }
@@ -241,8 +244,10 @@ const CHANGE_MAX: Duration = Duration::from_secs(90);
 const ELECTION_MAX: Duration = Duration::from_secs(3);
 
 fn no_leader(why: String) -> Refusal {
-    Refusal::new(Code::NoLeader, why)
-        .help("a leader needs a quorum of voters: `talus cluster status` shows who is missing")
+    Refusal::new(Code::NoLeader, why).help(
+        "electing a leader needs a quorum of voters: `talus cluster status` shows which are \
+             unreachable",
+    )
 }
 
 /// Who leads, and where; an election is waited for.
@@ -285,7 +290,7 @@ pub(crate) fn silent_leader(leader: &Node) -> Refusal {
     no_leader(format!("the last known leader, at {}, does not answer", leader.resp))
 }
 
-const OLDER: &str = "runs an older version, which cannot do this";
+const OLDER: &str = "runs an older version that does not support this operation";
 
 /// Whether a member did not understand what it was asked.
 pub(crate) fn is_older(refusal: &Refusal) -> bool {
@@ -302,7 +307,7 @@ pub(crate) async fn call<T: DeserializeOwned>(
 ) -> Result<T, Refusal> {
     let about = |code, what: &str| Refusal::new(code, format!("the node at {} {what}", node.resp));
     let unreachable = |why: String| {
-        tracing::debug!(why, "a member was not reached");
+        tracing::debug!(why, "cannot reach a member");
         silent.clone()
     };
     let channel = peers.channel(node).map_err(|e| unreachable(e.to_string()))?;

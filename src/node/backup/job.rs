@@ -39,7 +39,7 @@ pub(crate) fn begin(server: &Arc<Server>, task: Task) -> Result<Job, Refusal> {
 
 pub(super) fn busy(node: NodeId) -> Refusal {
     Refusal::new(Code::Conflict, format!("node {node} is working on a backup"))
-        .help("ask again when that is done")
+        .help("retry when that backup has finished")
 }
 
 struct Work {
@@ -72,7 +72,8 @@ impl Work {
         let verified = repository.note_check(id, &verified).await.and(verified);
         verified.map_err(|why| format!("{taken} is not verified: {why}"))?;
         let pruned = repository.prune(self.server.config.config().backup.keep as usize).await;
-        pruned.map_err(|why| format!("{taken} is verified, but old ones stay: {why}"))?;
+        pruned
+            .map_err(|why| format!("{taken} is verified, but pruning old backups failed: {why}"))?;
         Ok(format!("{taken} is verified"))
     }
 

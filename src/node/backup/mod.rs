@@ -167,7 +167,7 @@ fn own_location(server: &Server) -> Result<&Location, Refusal> {
     let replica = server.replica.load();
     crate::api::backend::stay(&replica)?;
     server.backups.location.get().ok_or_else(|| {
-        let text = format!("node {} has no location for backups", replica.identity.node);
+        let text = format!("node {} has no backup location", replica.identity.node);
         Refusal::new(Code::Conflict, text).help("start all nodes with the same --backup-location")
     })
 }

@@ -41,7 +41,7 @@ pub(super) async fn delegate<T: DeserializeOwned>(
     first: u16,
     order: impl Fn() -> Order,
 ) -> Result<T> {
-    let (mut failure, mut deadline) = ("no node that has it answers".to_owned(), None);
+    let (mut failure, mut deadline) = ("none of its replicas is reachable".to_owned(), None);
     while deadline.is_none_or(|deadline| now() < deadline) {
         for node in candidates(&server.replica.load_full(), first) {
             match ask(server, node, order()).await {
@@ -84,7 +84,8 @@ async fn ask<T: DeserializeOwned>(server: &Arc<Server>, node: NodeId, order: Ord
 pub(crate) async fn write(server: &Arc<Server>, draft: Draft, first: u16) -> Outcome<Part> {
     let route = server.shards.load().route_of(first);
     let replica = route.serving().filter(|_| route.shard == ShardId::from_slot(first));
-    let replica = replica.ok_or_else(|| Refusal::new(Code::NotFound, "no replica is here"))?;
+    let replica = replica
+        .ok_or_else(|| Refusal::new(Code::NotFound, "this node has no replica of the shard"))?;
     let worker = Worker::new(server)?;
     to_the_end(async move {
         let written = async {

@@ -186,12 +186,16 @@ fn check_address(new: &NewMember, status: &Status) -> Result<(), MembershipError
 fn loss(refusal: &MembershipError) -> Option<String> {
     use MembershipError as E;
     let cost = match refusal {
-        E::NoQuorum { .. } => "without a quorum nobody is served, and no change can be undone",
-        E::Refused(_) => "once it is stopped, nobody may be served",
-        E::Silent(_) | E::Behind { .. } | E::AwaitsSnapshot(_) => {
-            "it raises the quorum without helping to make it"
+        E::NoQuorum { .. } => {
+            "without a quorum the cluster cannot serve clients or undo the change"
         }
-        E::Replica(id) => return Some(format!("node {id} was started never to vote")),
+        E::Refused(_) => "stopping the node may make the cluster unavailable",
+        E::Silent(_) | E::Behind { .. } | E::AwaitsSnapshot(_) => {
+            "the node increases the quorum size but cannot acknowledge writes yet"
+        }
+        E::Replica(id) => {
+            return Some(format!("node {id} was started as a non-voting read replica"));
+        }
         _ => return None,
     };
     Some(format!("{refusal}: {cost}"))

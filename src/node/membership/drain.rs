@@ -73,7 +73,9 @@ async fn await_hand_over(server: &Server, id: NodeId) -> Result<(), Refusal> {
         }
     }
     let refusal = Refusal::new(Code::Timeout, format!("node {id} is drained, but may still lead"));
-    Err(refusal.help("another voter needs room on its disk, and a priority other than 0"))
+    Err(refusal.help(
+        "leadership transfer needs another voter with free disk space and a priority other than 0",
+    ))
 }
 
 /// Tells a member whether it is drained.
@@ -95,6 +97,7 @@ pub(crate) fn check(
         return Ok(());
     }
     Err(MembershipError::Refused(format!(
-        "stopping node {id} leaves {reachable} of {voters} voters that are not away, behind or drained: no quorum"
+        "stopping node {id} leaves {reachable} of {voters} voters that are reachable, caught up \
+         and not drained: no quorum"
     )))
 }

@@ -72,7 +72,10 @@ impl<'a> Joiner<'a> {
                 return Err(JoinError::NotNow(reasons.join("; ")));
             }
             if begun.elapsed() > SILENCE_MAX && reasons != said {
-                tracing::info!("cannot join yet, and tries for {limit:?}: {}", reasons.join("; "));
+                tracing::info!(
+                    "cannot join yet, retrying for up to {limit:?}: {}",
+                    reasons.join("; ")
+                );
                 said = reasons;
             }
             tokio::time::sleep(PAUSE).await;
@@ -84,7 +87,7 @@ impl<'a> Joiner<'a> {
         let leader = members
             .leader
             .and_then(|id| members.members.iter().find(|m| m.id == id))
-            .ok_or_else(|| format!("the cluster behind {address} has no leader now"))?;
+            .ok_or_else(|| format!("the cluster at {address} has no leader now"))?;
         if self.given.is_none() {
             self.given = Some(self.ask(leader).await?);
         }
@@ -110,7 +113,7 @@ impl<'a> Joiner<'a> {
         let mut client = ClusterClient::new(channel);
         let reply = tokio::time::timeout(ANSWER_MAX, client.join(self.request()))
             .await
-            .map_err(|_| at_leader("no answer in time"))?
+            .map_err(|_| at_leader("timed out waiting for a reply"))?
             .map_err(|status| match refusal(&status) {
                 Some(why) => JoinError::Stranger(at_leader(&why)),
                 None => JoinError::NotNow(at_leader(status.message())),
@@ -122,8 +125,11 @@ impl<'a> Joiner<'a> {
             why if reply.retry => return Err(JoinError::NotNow(at_leader(why))),
             why => return Err(JoinError::Refused(why.to_owned())),
         }
-        let cluster: [u8; 16] =
-            reply.cluster.as_ref().try_into().map_err(|_| at_leader("no cluster id"))?;
+        let cluster: [u8; 16] = reply
+            .cluster
+            .as_ref()
+            .try_into()
+            .map_err(|_| at_leader("the reply has no cluster ID"))?;
         self.wants_vote &= !reply.reserved;
         Ok((ClusterId(cluster), reply.id))
     }
@@ -136,7 +142,10 @@ impl<'a> Joiner<'a> {
             (action(&Action::Remove { id, force: false }), silent_leader(&leader));
         match call::<Done>(self.peers, &leader, request, ANSWER_MAX, silent).await {
             Ok(done) => {
-                tracing::warn!("this address has lost its data: {}", done.message);
+                tracing::warn!(
+                    "the previous node at this address has lost its data: {}",
+                    done.message
+                );
                 done.message
             }
             Err(refusal) => format!("node {id} still has this address: {}", refusal.message),

@@ -38,7 +38,7 @@ pub(crate) async fn watch(server: Arc<Server>) {
 fn bar(server: &Server, replica: &Replica, barred: Barred) {
     let (why, help) = (barred.why("this node"), barred.help());
     if !replica.is_removed() && server.bar(replica, barred) {
-        tracing::error!(node = replica.identity.node, "{why}; it serves nobody: {help}");
+        tracing::error!(node = replica.identity.node, "{why}; it no longer serves clients: {help}");
     }
 }
 
@@ -48,7 +48,10 @@ async fn heed(server: &Server, replica: &Replica, claim: &Claim) {
     if backend::ask_soon(replica, &node).await.is_ok_and(|report| report.gives_up(claim)) {
         replica.consensus.drop_claim();
         replica.unbar();
-        tracing::info!("the other cluster counts this address no more; this node serves again");
+        tracing::info!(
+            "the other cluster no longer lists this address as a member; this node serves clients \
+             again"
+        );
     }
 }
 

@@ -40,8 +40,8 @@ pub(crate) async fn recover(server: &Arc<Server>, confirmed: bool) -> Result<Don
     let (node, losses) = (status.node, losses(&facts, &status, &writes));
     if !confirmed {
         let text = format!("node {node} would go on as a new cluster, and give up{losses}");
-        let help = "start the missing voters if that is at all possible; if not, see to it that they \
-                    stay down, and repeat this with --unsafe";
+        let help = "restart the missing voters if possible; otherwise make sure that they stay down, and \
+             repeat this command with --unsafe";
         return Err(Refusal::new(Code::WouldBreak, text).help(help));
     }
     let lost = replica.identity.cluster();
@@ -56,7 +56,7 @@ async fn await_replay(replica: Arc<Replica>) -> Result<(), Refusal> {
     let (status, mut applied) = (replica.consensus.status(), replica.consensus.watch_applied());
     let replayed = applied.wait_for(|applied| *applied >= status.committed.min(status.last_log));
     let late =
-        |_| Refusal::new(Code::Timeout, "this node is still applying its log").help("ask again");
+        |_| Refusal::new(Code::Timeout, "this node is still applying its log").help("retry later");
     tokio::time::timeout(REPLAY_MAX, replayed).await.map(drop).map_err(late)
 }
 
@@ -65,18 +65,18 @@ fn check(facts: &ClusterFacts, status: &Status, is_split: bool) -> Result<(), Re
     let refuse = |text: String, help: &str| Err(Refusal::new(Code::Conflict, text).help(help));
     let quorum = facts.quorum(|member| member.state.takes_part());
     if quorum.holds() {
-        let text = format!("nothing is to be recovered: {quorum}");
-        return refuse(text, "`talus cluster remove` takes out members that are gone");
+        let text = format!("recovery is not needed: {quorum}");
+        return refuse(text, "use `talus cluster remove` to remove permanently lost members");
     }
     if status.applied == 0 {
-        return refuse("this node has no data yet".into(), "ask another one");
+        return refuse("this node has no data yet".into(), "run the recovery on another node");
     }
     let there = facts.members.iter().filter(|it| it.id != status.node && it.state.takes_part());
     match there.max_by_key(|member| member.applied) {
         // The log of a system shard that has split says nothing of the data.
         Some(best) if !is_split && best.applied > Some(status.applied) => {
-            let text = format!("node {} at {} has more of the data", best.id, best.resp);
-            refuse(text, "ask that one")
+            let text = format!("node {} at {} has more recent data", best.id, best.resp);
+            refuse(text, "run the recovery on that node")
         }
         _ => Ok(()),
     }
@@ -85,8 +85,8 @@ fn check(facts: &ClusterFacts, status: &Status, is_split: bool) -> Result<(), Re
 fn lost_in_log(status: &Status) -> String {
     let (applied, unsure) = (status.applied, status.last_log.saturating_sub(status.applied));
     format!(
-        "every write after log index {applied}, even if it was acknowledged: {unsure} entries in its own log, \
-         and whatever only the others have; those indexes will be used again"
+        "every write after log index {applied}, even if it was acknowledged: {unsure} entries in \
+         its own log, and any entries that only other nodes have; those indexes will be reused"
     )
 }
 
@@ -97,7 +97,7 @@ fn lost_in_shards(shards: &Shards) -> Result<String, Refusal> {
         let (store, slots) = shards.newest_from(next).ok_or_else(|| {
             let text = format!("this node has no replica of the shard from slot {next}");
             Refusal::new(Code::Conflict, text)
-                .help("ask one that has all shards; if there is none, restore a backup")
+                .help("run the recovery on a node that has all shards, or restore a backup")
         })?;
         kept.push(ShardId::from_slot(store.slots().start));
         next = slots.end;
@@ -110,14 +110,16 @@ fn lost_in_shards(shards: &Shards) -> Result<String, Refusal> {
     let is_dropped = |route: &&Arc<Route>| !kept.contains(&route.shard);
     let line = |route: &Arc<Route>| {
         format!(
-            "\n - all writes to the shard from slot {} since it has split off, and those that its parent lacks",
+            "\n - all writes to the shard from slot {} since it was split off, and those missing \
+             from its parent shard",
             route.first()
         )
     };
     let dropped: String = shards.routes().iter().filter(is_dropped).map(line).collect();
     Ok(format!(
-        "in each shard every write that this node has not applied, even if it was acknowledged: {unsure} entries \
-         in its own logs, and whatever only the others have; those indexes will be used again{dropped}"
+        "in each shard every write that this node has not applied, even if it was acknowledged: \
+         {unsure} entries in its own logs, and any entries that only other nodes have; those \
+         indexes will be reused{dropped}"
     ))
 }
 
@@ -128,8 +130,8 @@ fn losses(facts: &ClusterFacts, status: &Status, writes: &str) -> String {
     format!(
         "\n - {writes}\
          \n - {}: each can come back only with --join and an empty --data-dir\
-         \n - the promise of one history: lost voters that come back, and reach each other but not this \
-         node, serve the old data",
+         \n - split-brain protection: lost voters that restart and can reach each other but not \
+         this node will serve the old data",
         others.join(", ")
     )
 }

@@ -92,7 +92,7 @@ pub(crate) async fn rejoin(server: &Server, removed: &Replica) {
             let votes = !removed.identity.replica;
             match server.control.ask(|answer| Request::Rejoin(address, votes, answer)).await {
                 Ok(()) => return,
-                Err(why) => tracing::warn!("this node has not joined again: {why}"),
+                Err(why) => tracing::warn!("this node failed to rejoin the cluster: {why}"),
             }
         }
     }

@@ -40,7 +40,7 @@ impl Home {
         match std::fs::read_to_string(self.dir.join("CURRENT")) {
             Ok(name) if is_store_name(&name) => Ok(self.dir.join(name)),
             Ok(name) => Err(io::Error::other(format!(
-                "{}: names no store: {name:?}",
+                "{}: invalid store name: {name:?}",
                 self.dir.join("CURRENT").display()
             ))),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(self.dir.join("store-1")),

@@ -134,7 +134,9 @@ impl Broadcast {
         let context = &self.inner.context;
         let route = route.ok_or_else(|| Status::invalid_argument("no route"))?;
         if route.cluster != context.cluster || route.target != context.node {
-            return Err(Status::failed_precondition("this is another node"));
+            return Err(Status::failed_precondition(
+                "the request is addressed to a different node",
+            ));
         }
         Ok(route)
     }
@@ -251,7 +253,7 @@ impl Way {
             let messages = self.departures(Arc::downgrade(&lasts));
             let mut client = ClusterClient::new(self.channel.clone());
             if let Err(status) = client.publish(messages).await {
-                tracing::debug!(%status, member = self.route.target, "a stream of messages broke");
+                tracing::debug!(%status, member = self.route.target, "a Pub/Sub stream to a member failed");
             }
             drop(lasts);
             // They would be old when the member is there again, and nobody waits for them.

@@ -53,7 +53,7 @@ pub use rounds::Rounds;
 pub use service::{ForwardStream, serve_forward};
 
 /// What a client hears when nothing is written here because the node is about to change clusters.
-const CLOSED: &str = "this node is about to follow another one; nothing was written";
+const CLOSED: &str = "this node is switching to another cluster; nothing was written";
 
 /// So many commands are worth an entry of their own: while they are logged and applied, the next ones are read.
 const ENOUGH_COMMANDS: usize = 192;

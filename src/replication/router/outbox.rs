@@ -142,7 +142,8 @@ impl Outbox {
         trace: Option<&Parent>,
     ) {
         if self.bytes() >= self.limits.waiting_bytes_max {
-            let busy = ReplyError::Raw("BUSY too many writes are waiting for the log".into());
+            let busy =
+                ReplyError::Raw("BUSY too many writes are waiting for the log; retry later".into());
             return replies.fail(&busy);
         }
         let before = self.waiting.len();

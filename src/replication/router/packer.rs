@@ -183,7 +183,9 @@ impl Packer {
         let remote = matches!(done, Done::Remote { .. });
         if remote && state.waiting_bytes >= self.inner.limits.waiting_bytes_max {
             drop(state);
-            let busy = ReplyError::Raw("BUSY too many writes are waiting at the leader".into());
+            let busy = ReplyError::Raw(
+                "BUSY too many writes are waiting at the leader; retry later".into(),
+            );
             return done.tell(Verdict::Refused(busy));
         }
         if self.inner.consensus.stir() {

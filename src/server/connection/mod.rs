@@ -202,7 +202,7 @@ impl Connection {
         threads.at(place).spawn(async move {
             match self.wire.moved() {
                 Ok(wire) => Self { wire, place, ..self }.run().await,
-                Err(error) => tracing::warn!(%error, "cannot serve a connection elsewhere"),
+                Err(error) => tracing::warn!(%error, "cannot move a connection to another thread"),
             }
         });
     }
@@ -328,7 +328,7 @@ impl Connection {
         self.closing = true;
         tracing::warn!(
             client = %self.client.describe(),
-            "closed: possible SECURITY ATTACK: it sends POST or Host: of HTTP"
+            "closed: possible SECURITY ATTACK: the client sent an HTTP POST or Host: line"
         );
         self.flush().await
     }

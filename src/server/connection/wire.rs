@@ -154,7 +154,7 @@ impl Wire {
                 Step::Pushed => return Ok(true),
                 Step::Killed => return Ok(false),
                 Step::Late if self.output.is_empty() => return Ok(false),
-                Step::Late => return Err(self.give_up("replies are not read")),
+                Step::Late => return Err(self.give_up("the client is not reading its replies")),
             }
         }
     }
@@ -187,11 +187,13 @@ impl Wire {
             match self.step(true, true).await? {
                 Step::Read(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
                 Step::Read(bytes) if self.read_ahead(bytes) => {}
-                Step::Read(_) => return Err(self.give_up("it sends too much while it waits")),
+                Step::Read(_) => {
+                    return Err(self.give_up("the client sent too much data while blocked"));
+                }
                 Step::Wrote(bytes) => self.wrote(bytes),
                 Step::Pushed => {}
                 Step::Killed => return Err(io::Error::other("killed")),
-                Step::Late => return Err(self.give_up("replies are not read")),
+                Step::Late => return Err(self.give_up("the client is not reading its replies")),
             }
         }
     }
@@ -342,7 +344,7 @@ impl Wire {
                 Step::Wrote(bytes) => self.wrote(bytes),
                 Step::Pushed => {}
                 Step::Killed => return Err(io::Error::other("killed")),
-                Step::Late => return Err(self.give_up("replies are not read")),
+                Step::Late => return Err(self.give_up("the client is not reading its replies")),
             }
         }
         self.settle();
@@ -390,7 +392,7 @@ impl Wire {
         tokio::select! {
             biased;
             taken = self.write_all(reads) => taken,
-            () = is_too_slow => Err(self.give_up("a long reply is read too slowly")),
+            () = is_too_slow => Err(self.give_up("the client is reading a large reply too slowly")),
         }
     }
 

@@ -102,15 +102,15 @@ fn start(replica: &Replica, cluster: &str, cursor: Option<&Bytes>) -> Result<u64
     let Some(cursor) = cursor else { return Ok(latest) };
     let mut parts = cursor.rsplitn(2, |byte| *byte == b'-');
     let index = parts.next().and_then(number::parse_u64);
-    match index
-        .ok_or_else(|| ReplyError::Raw("ERR this is neither a cursor nor a log index".into()))?
-    {
+    match index.ok_or_else(|| {
+        ReplyError::Raw("ERR invalid position: expected a cursor or a log index".into())
+    })? {
         _ if parts.next().is_some_and(|named| named != cluster.as_bytes()) => {
-            Err(FeedError::NotKept("the cursor is of another cluster".into()))
+            Err(FeedError::NotKept("the cursor belongs to another cluster".into()))
         }
-        index if index > latest => {
-            Err(FeedError::NotKept(format!("the log has only come to index {latest}")))
-        }
+        index if index > latest => Err(FeedError::NotKept(format!(
+            "the position is beyond the latest log index, {latest}"
+        ))),
         index => Ok(index),
     }
 }
@@ -126,11 +126,12 @@ fn read_page(
     let not_kept = |why: String| Ok(Err(FeedError::NotKept(why)));
     let Some(backlog) = store.backlog()? else {
         return not_kept(
-            "no changes are kept; TALUS BACKLOG <bytes> has them kept from then on".into(),
+            "the change backlog is disabled; run TALUS BACKLOG <bytes> to retain future changes"
+                .into(),
         );
     };
     let Some(records) = store.records(&backlog, After::Index(after), PAGE_BYTES)? else {
-        return not_kept(format!("the changes after log index {after} are not kept"));
+        return not_kept(format!("the changes after log index {after} are not in the backlog"));
     };
     let unfinished = records.last().filter(|last| last.index < backlog.last_index);
     let end = unfinished.map_or(latest, |last| last.index.min(latest));

@@ -52,7 +52,9 @@ pub async fn export(server: &Arc<Server>, format: Format) -> Result<Export, Repl
     let give = move |views: &mut [View<'_>], turn: &mut Turn| {
         let follows = |end, view: &View<'_>| (view.slots().start == end).then(|| view.slots().end);
         if views.iter().try_fold(0, follows) != Some(SLOTS) {
-            return Err(ReplyError::ClusterDown("a shard has just split".into()));
+            return Err(ReplyError::ClusterDown(
+                "a shard was split during the export; retry".into(),
+            ));
         }
         let index = (views.len() == 1).then(|| applied_index(views[0].applied()));
         // If nobody listens, nobody takes the first piece either.

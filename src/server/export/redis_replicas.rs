@@ -78,7 +78,7 @@ impl Connection {
     /// # Errors
     /// When the connection broke, or the replica cannot follow any more.
     pub(crate) async fn feed_replica(&mut self, from: &SyncFrom) -> io::Result<()> {
-        if let Err(error) = self.server.check_unsplit("a replica of Redis") {
+        if let Err(error) = self.server.check_unsplit("a Redis replica") {
             self.reply(&Reply::Error(error));
             return Ok(());
         }
@@ -93,11 +93,9 @@ impl Connection {
             }
         };
         let address = self.client.address();
-        tracing::info!(%address, offset = position.offset, "a replica of Redis follows");
+        tracing::info!(%address, offset = position.offset, "streaming changes to a Redis replica");
         let ended = self.send_changes(&replica, from, position).await;
-        ended.inspect_err(
-            |why| tracing::warn!(%address, "a replica of Redis follows no more: {why}"),
-        )
+        ended.inspect_err(|why| tracing::warn!(%address, "a Redis replica disconnected: {why}"))
     }
 
     /// Brings the replica to a position in the backlog, if there is one.
@@ -148,7 +146,11 @@ impl Connection {
                 Ok(Ok(true)) if self.take_acknowledgements()? => return Ok(()),
                 Ok(Ok(true)) => {}
                 Ok(Err(error)) => return Err(error),
-                _ => return Err(io::Error::other("it has not loaded the data")),
+                _ => {
+                    return Err(io::Error::other(
+                        "the replica did not finish loading the snapshot",
+                    ));
+                }
             }
         }
     }
@@ -181,7 +183,10 @@ impl Connection {
             applied.mark_unchanged();
             let page = read_backlog(replica, move |store| read_page(store, position)).await;
             let page = page.ok_or_else(|| {
-                io::Error::other("the backlog has not what it lacks; see TALUS BACKLOG")
+                io::Error::other(
+                    "the backlog does not contain the changes that the replica needs; see TALUS \
+                     BACKLOG",
+                )
             })?;
             self.check_link(replica, from)?;
             let is_idle = page.is_empty();
@@ -199,7 +204,7 @@ impl Connection {
                     false => return Err(io::Error::other("the connection was closed")),
                 },
                 () = std::future::ready(()), if !is_idle => {}
-                changed = applied.changed() => changed.map_err(|_| io::Error::other("this node stops"))?,
+                changed = applied.changed() => changed.map_err(|_| io::Error::other("this node is stopping"))?,
                 () = tokio::time::sleep(TICK) => {}
             }
         }
@@ -224,11 +229,11 @@ impl Connection {
             self.server.recheck(&self.client, &[name.into()]).and_then(|_| replica.serves());
         allowed.map_err(io::Error::other)?;
         if !std::ptr::eq(replica, &**self.server.replica.load()) {
-            return Err(io::Error::other("this node has gone to another cluster"));
+            return Err(io::Error::other("this node has switched to another cluster"));
         }
         let heard = self.client.redis_replica.lock().heard.filter(|_| *from != SyncFrom::Start);
         match heard.is_some_and(|heard| heard.elapsed() > SILENCE_MAX) {
-            true => Err(io::Error::other("it is silent")),
+            true => Err(io::Error::other("timed out waiting for an acknowledgement")),
             false => Ok(()),
         }
     }
@@ -240,7 +245,7 @@ async fn switch_backlog_on(replica: &Replica) -> Result<(), ReplyError> {
         return Err(error);
     }
     tracing::info!(
-        "a backlog of {BACKLOG_BYTES} bytes is kept for replicas of Redis, until TALUS BACKLOG 0"
+        "enabled a backlog of {BACKLOG_BYTES} bytes for Redis replicas; TALUS BACKLOG 0 disables it"
     );
     barrier(replica).await
 }

@@ -131,7 +131,7 @@ fn show_everywhere(server: &Server, line: Bytes) {
         audience.show_clients(line.clone());
         for member in audience.members.iter().filter_map(Weak::upgrade) {
             if !member.put(line.clone(), &OutputLimit { hard, ..OutputLimit::default() }) {
-                tracing::warn!("lines of MONITOR come faster than a member takes them");
+                tracing::warn!("MONITOR buffer limit reached: a member is reading too slowly");
             }
         }
     });

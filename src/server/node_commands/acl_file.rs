@@ -101,14 +101,15 @@ impl FirstUsers {
             if let Reply::Error(error) = &reply
                 && !is_outdated(&reply)
             {
-                tracing::warn!(%error, "clients wait: the users of server.acl_file are not in the log yet");
+                tracing::warn!(%error, "clients are blocked until the users in server.acl_file are committed to the \
+                     log");
                 tokio::time::sleep(PAUSE).await;
             }
             server.catch_up_with_users().await;
         }
         if !server.users().plan_replace(&loaded).is_empty() {
             tracing::warn!(
-                "the users here are not those of server.acl_file; see ACL LOAD and ACL SAVE"
+                "the active users differ from server.acl_file; see ACL LOAD and ACL SAVE"
             );
         }
     }

@@ -42,7 +42,7 @@ pub async fn set(server: &Server, pairs: &[(Bytes, Bytes)]) -> Reply {
         return set_here(server, pairs).await.map(|()| Reply::OK).into();
     };
     if !pairs.iter().all(|pair| is_shared(&pair)) {
-        let reason = "it is set on all nodes, unlike others of these: use two commands";
+        let reason = "cluster-wide and per-node settings cannot be set together: use two commands";
         return Reply::Error(refused(name, reason.into()));
     }
     set_everywhere(server, pairs).await.unwrap_or_else(Reply::Error)
@@ -128,7 +128,7 @@ fn check_password(server: &Server, name: &str, value: &str) -> Result<(), ReplyE
     {
         return Ok(());
     }
-    let reason = "the default user has its passwords for all nodes: use ACL SETUSER".into();
+    let reason = "the default user's passwords are managed cluster-wide: use ACL SETUSER".into();
     Err(ReplyError::ConfigRefused { name: name.into(), reason })
 }
 

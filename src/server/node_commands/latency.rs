@@ -65,16 +65,20 @@ pub fn doctor(server: &Server) -> Reply {
     let findings: String = server.telemetry.spikes.all().into_iter().map(finding).collect();
     Reply::text(match server.config.now().log.spike_threshold_ms.0 {
         _ if !findings.is_empty() => findings,
-        0 => "Spikes are not recorded: CONFIG SET latency-monitor-threshold <ms>.\n".into(),
+        0 => "Latency monitoring is disabled. Enable it with CONFIG SET latency-monitor-threshold \
+             <ms>.\n"
+            .into(),
         threshold => format!("Nothing has taken {threshold} ms or longer.\n"),
     })
 }
 
 fn finding((event, History { spikes, longest_ms }): (Event, History)) -> String {
     let advice = match event {
-        Event::Command => "SLOWLOG GET tells which requests; their time includes the other events.",
+        Event::Command => {
+            "SLOWLOG GET lists the slow requests; their time includes the other events."
+        }
         Event::Sweep => "Many keys expire together: spread them, or lower storage.sweep_keys_max.",
-        Event::Fsync => "The disk of the log is slow, or busy with something else.",
+        Event::Fsync => "The disk that holds the Raft log is slow or busy with other I/O.",
         Event::Replicate => "The network, or the disks of a majority, are slow: see INFO raft.",
         Event::Apply => "Writes are large or need rows from disk: see storage.memory_bytes.",
     };

@@ -236,28 +236,29 @@ fn findings(usage: &Usage, budget: u64, limit: u64) -> Vec<String> {
     }
     if usage.peak > allocator.allocated * 3 / 2 {
         findings.push(format!(
-            "Peak: {} bytes were given out at one time, {} are now. The difference comes back to \
-             the system within seconds, or at once with MEMORY PURGE.",
+            "Peak: {} bytes were allocated at the peak, {} are allocated now. The difference is \
+             returned to the operating system within seconds, or immediately with MEMORY PURGE.",
             usage.peak, allocator.allocated
         ));
     }
     if ratio(allocator.active, allocator.allocated) > 1.5 {
         findings.push(format!(
-            "Fragmentation: pages of {} bytes hold {} bytes. A restart brings them together.",
+            "Fragmentation: {} bytes of active pages hold {} allocated bytes. A restart reclaims \
+             the difference.",
             allocator.active, allocator.allocated
         ));
     }
     if usage.dataset > budget + budget / 10 {
         findings.push(format!(
-            "Budget: data takes {} bytes, storage.memory_bytes allows {budget}. Readers that hold \
-             old values, or a disk that cannot keep up with writes, are the causes to look for.",
+            "Budget: data uses {} bytes, but storage.memory_bytes allows {budget}. Check for \
+             readers that hold old values, or a disk that cannot keep up with writes.",
             usage.dataset
         ));
     }
     if rss > limit - limit / 8 {
         findings.push(format!(
-            "Limit: {rss} bytes of the process are in RAM, it may have {limit}. Above, the system \
-             ends it. Less for storage.memory_bytes or limits.clients_bytes_max helps."
+            "Limit: the process uses {rss} bytes of RAM and may be killed above {limit}. Lower \
+             storage.memory_bytes or limits.clients_bytes_max."
         ));
     }
     findings
@@ -271,7 +272,7 @@ pub async fn malloc_stats() -> Reply {
     };
     match tokio::task::spawn_blocking(print).await {
         Ok(Ok(text)) => Reply::text(text),
-        _ => Reply::Error(ReplyError::Raw("ERR the allocator keeps no figures".into())),
+        _ => Reply::Error(ReplyError::Raw("ERR allocator statistics are unavailable".into())),
     }
 }
 

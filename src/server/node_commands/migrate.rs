@@ -130,7 +130,9 @@ fn check_deleted(reply: Reply) -> Result<(), ReplyError> {
         Reply::Integer(_) => Ok(()),
         Reply::Error(error) => Err(error),
         _ => Err(ReplyError::Raw(
-            "TRYAGAIN a key has changed meanwhile: it stays here, and the target has an older value".into(),
+            "TRYAGAIN a key changed during MIGRATE: it was not deleted here, and the target has \
+             an older value"
+                .into(),
         )),
     }
 }

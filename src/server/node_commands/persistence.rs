@@ -102,7 +102,7 @@ pub fn background_save(server: &Arc<Server>) -> Reply {
     let server = Arc::clone(server);
     tokio::spawn(async move {
         if let Err(error) = take_snapshot(&server).await {
-            tracing::warn!(%error, "BGSAVE took no snapshot");
+            tracing::warn!(%error, "BGSAVE failed to take a snapshot");
         }
     });
     Reply::simple("Background saving started")
@@ -139,7 +139,7 @@ pub fn rewrite_log(server: &Arc<Server>) -> Reply {
         let began = crate::now();
         let taken = shards.snapshot(SNAPSHOT_TIME_MAX).await;
         if let Err(error) = &taken {
-            tracing::warn!(%error, "BGREWRITEAOF took no snapshot");
+            tracing::warn!(%error, "BGREWRITEAOF failed to take a snapshot");
         }
         for replica in shards.replicas() {
             replica.consensus.purge(replica.hold.last_unneeded()).await;

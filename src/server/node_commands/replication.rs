@@ -87,7 +87,7 @@ pub async fn failover(server: &Server, request: &Failover) -> Reply {
     match tokio::time::timeout(limit, transfer).await {
         Ok(Ok(_)) => Reply::OK,
         Ok(Err(error)) => Reply::Error(refusal(&error.to_string())),
-        Err(_) => Reply::Error(refusal("the failover did not happen in time; it may yet")),
+        Err(_) => Reply::Error(refusal("the failover timed out; it may still complete")),
     }
 }
 

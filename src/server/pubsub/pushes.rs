@@ -72,7 +72,7 @@ impl Push<'_> {
     pub fn send(&self, client: &Client) {
         if !client.mailbox.put(self.frame.clone(), &self.limit) {
             self.pushes.telemetry.counters.output_limit_disconnections.increment();
-            tracing::warn!(client = %client.describe(), "closed: messages are not read");
+            tracing::warn!(client = %client.describe(), "closed: output buffer limit reached by unread push messages");
             client.kill();
         }
     }

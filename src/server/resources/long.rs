@@ -83,7 +83,9 @@ impl LongWork {
             let _ = done.send(result);
         });
         if let Err(error) = thread {
-            talus_base::fault::fatal(&format!("no thread for long work: {error}"));
+            talus_base::fault::fatal(&format!(
+                "cannot start a thread for a long-running request: {error}"
+            ));
         }
         match result.await.expect("it is always sent") {
             Ok(result) => result,

@@ -63,5 +63,7 @@ impl Session {
 
 /// What a write hears that would wait in a session: its retry could wait beside it, and miss what it takes.
 pub fn cannot_block() -> ReplyError {
-    ReplyError::Raw("ERR in a session writes cannot block; use the command that does not".into())
+    ReplyError::Raw(
+        "ERR in a session writes cannot block; use the non-blocking form of the command".into(),
+    )
 }

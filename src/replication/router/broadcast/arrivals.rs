@@ -28,7 +28,7 @@ impl Arrivals {
         // Held until it is told: no later stream overtakes this one.
         let mut last = last.lock();
         if stream < *last {
-            return Err(Status::aborted("another stream has begun since"));
+            return Err(Status::aborted("a newer stream has replaced this one"));
         }
         *last = stream;
         tell();

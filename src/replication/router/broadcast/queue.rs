@@ -108,7 +108,11 @@ impl Queue {
         waiting.lost += count;
         if waiting.lost > 0 && waiting.told.is_none_or(|told| told.elapsed() >= TELL_EVERY) {
             let (member, lost) = (self.member, std::mem::take(&mut waiting.lost));
-            tracing::warn!(member, lost, "messages of PUBLISH do not reach a member");
+            tracing::warn!(
+                member,
+                lost,
+                "dropped Pub/Sub messages for a slow or unreachable member"
+            );
             waiting.told = Some(now());
         }
     }
