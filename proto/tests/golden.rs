@@ -302,7 +302,10 @@ fn shards() {
     check("log.Entry-split", log::Entry { split_at: Some(0), ..Default::default() });
     check("log.Item-part", log::Item { is_part: true, ..Default::default() });
     check("node.ProbeReply-leads", node::ProbeReply { leads: vec![1, 8193], ..Default::default() });
-    check("node.ReadRequest", node::ReadRequest { route: Some(route()), batch: text("batch") });
+    let read =
+        |no_touch| node::ReadRequest { route: Some(route()), batch: text("batch"), no_touch };
+    check("node.ReadRequest", read(false));
+    check("node.ReadRequest-no-touch", read(true));
     check("node.ReadReply", node::ReadReply { replies: text("+OK\r\n"), users: 300 });
     let change = node::KeyChange {
         db: 1,

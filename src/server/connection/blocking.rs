@@ -17,7 +17,7 @@ use super::Connection;
 use crate::node_commands::{Unblock, Waiting, unblocked};
 use crate::read::plan::item_of;
 use crate::session::{Query, bytes_of};
-use crate::shards::Way;
+use crate::shards::{Reader, Way};
 use crate::waiters::{Place, TURN_MAX};
 use crate::{Client, Server, Shards, no_room, read};
 use talus_commands::{Wait, Want};
@@ -215,21 +215,23 @@ async fn entries(
     is_first: bool,
 ) -> Result<Option<Reply>, ReplyError> {
     let shards = server.shards.load_full();
+    let local = || shards.route_of(storage::slot_of(wait.keys.first()?)).serving();
+    let before = local();
     // Streams of several shards are refused at once, not when an entry comes.
     let may_be_cross = is_first && wait.keys.len() > 1 && shards.is_split();
     if !has_entries(server, query, wait, is_first).await? && !may_be_cross {
         return Ok(Some(Reply::NullArray));
     }
     server.observers.tracking.remember(client, || wait.keys.iter().collect()).await;
-    let item = item_of(query);
-    match read::look_for_item(server, &shards.system, &item, query.consistency, query.touches)
-        .await?
-    {
-        Some(reply) if shards.is_sent_on(&reply) => {
-            Ok(shards.dispatch(Way::Read(server, query.consistency), &[item]).await.pop())
+    let (item, reader) = (item_of(query), Reader::of(server, query));
+    // `has_entries` took its barrier at this replica only if the replica served the slot throughout.
+    if let Some((replica, _)) = before.zip(local()).filter(|(a, b)| Arc::ptr_eq(a, b)) {
+        match read::look_for_item(reader, &replica, &item).await? {
+            Some(reply) if shards.is_sent_on(&reply) => {}
+            found => return Ok(found),
         }
-        found => Ok(found),
     }
+    Ok(shards.dispatch(Way::Read(reader), &[item]).await.pop())
 }
 
 /// Whether XREAD would find something. `$` becomes the id that it stands for now. Only the first time it is an

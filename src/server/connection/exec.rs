@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use proto::log::v1::Item;
-use raft::{Mutant, ShardId};
+use raft::Mutant;
 use resp::{Protocol, Reply, ReplyError, ReplyWriter};
 use storage::View;
 use tokio::sync::oneshot;
@@ -19,12 +19,12 @@ use tokio::task::coop;
 use super::Connection;
 use super::limits::ELEMENTS_MAX;
 use super::subscriber::subscribe_in_exec;
-use crate::read::consistency::{catch_up, catch_up_anonymously};
+use crate::read::consistency::catch_up;
 use crate::read::long_reads::{self, Outlet};
 use crate::read::{self, refusal};
 use crate::resources::long::Turn;
 use crate::session::{Exec, Plan, Session};
-use crate::shards::Way;
+use crate::shards::{Reader, Way};
 use crate::tracking::cached_keys;
 use crate::{Client, Replica, Server, no_room, node_commands, now};
 use talus_commands::AdminVerb;
@@ -90,18 +90,14 @@ impl Connection {
         let (server, client, level) =
             (Arc::clone(&self.server), Arc::clone(&self.client), exec.consistency);
         let shards = server.shards.load_full();
+        let reader = Reader { server: &server, consistency: level, touches: client.touches() };
         let allowed = |reply| server.recheck_item(&client, item, level).map(|_| reply);
         let route = shards.route_of(keyspace::placement::one_slot(item).unwrap_or(0));
         if let Some(replica) = route.serving() {
             route.count(1);
             let looked = async {
-                match route.shard {
-                    ShardId::SYSTEM => catch_up(&replica, &client, level).await?,
-                    _ => catch_up_anonymously(&replica, level).await?,
-                }
-                allowed(
-                    read::look_for_item(&server, &replica, item, level, client.touches()).await?,
-                )
+                catch_up(&route, &replica, &client, level).await?;
+                allowed(read::look_for_item(reader, &replica, item).await?)
             };
             let reply = match looked.await {
                 Ok(None) => self.read_at_length(&replica, exec, item).await?,
@@ -112,8 +108,7 @@ impl Connection {
                 return Ok(reply);
             }
         }
-        let reply =
-            shards.dispatch(Way::Read(&server, level), std::slice::from_ref(item)).await.pop();
+        let reply = shards.dispatch(Way::Read(reader), std::slice::from_ref(item)).await.pop();
         Ok(if reply.as_ref().is_some_and(Reply::is_error) {
             reply
         } else {
@@ -268,7 +263,7 @@ async fn locals_in_time(
     let mut replies = Vec::with_capacity(exec.locals.len());
     let answered = answer_locals(server, client, session, exec, &mut replies);
     if tokio::time::timeout(LOCALS_MAX, answered).await.is_err() {
-        let text = "the transaction went on without waiting for this any longer";
+        let text = "timed out waiting for this command in the transaction";
         replies.resize(exec.locals.len(), Reply::Error(ReplyError::Uncertain(text)));
     }
     Locals { replies, protocol: session.protocol() }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use proto::log::v1::Item;
-use raft::Mutant;
+use raft::{Mutant, ShardId};
 use resp::{Reply, ReplyError};
 
 use super::{barrier, unreadable};
@@ -23,12 +23,16 @@ use talus_commands::verbs::PositionVerb;
 /// # Errors
 /// `CLUSTERDOWN` when it is not, or nobody can tell.
 pub async fn catch_up(
+    route: &Route,
     replica: &Replica,
     client: &Client,
     consistency: Consistency,
 ) -> Result<(), ReplyError> {
     match consistency {
-        Consistency::Session => reach_position(replica, client).await,
+        // A position is an index in the log of the system shard.
+        Consistency::Session if route.shard == ShardId::SYSTEM => {
+            reach_position(replica, client).await
+        }
         _ => catch_up_anonymously(replica, consistency).await,
     }
 }

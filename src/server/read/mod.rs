@@ -13,6 +13,7 @@ pub(crate) mod look;
 pub(crate) mod plan;
 pub(crate) mod script_reads;
 
+use std::borrow::Borrow;
 use std::io;
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -24,16 +25,15 @@ use raft::ReadError;
 use resp::{Protocol, Reply, ReplyError, ReplyWriter};
 use storage::{Lookups, PREFETCHED_MAX, View};
 
-use self::consistency::catch_up;
 use self::long_reads::Outlet;
 use self::look::{LOG_TIME, Looks, Next, push_time};
 use self::plan::item_of;
+pub use self::plan::run;
 use self::script_reads::Logged;
 use super::monitor::report_calls;
-use super::shards::Way;
+use super::shards::{Reader, Way};
 use super::tracking::cached_keys;
-use super::{Replica, Server};
-use crate::connection::accounting::trace_reads;
+use super::{Client, Replica, Server};
 use crate::connection::wire::Wire;
 use crate::pubsub::events::{publish_misses, wants_misses};
 use crate::session::Query;
@@ -46,46 +46,6 @@ use talus_replication::keyspace::{self, placement};
 const LOOK_STEPS: u64 = 20_000;
 /// So many rows are fetched together.
 const FETCHED_MAX: usize = 256;
-
-/// Answers queries in their order, all of one level and behind one barrier, on a connection. Returns how long
-/// that took, less what the client took to read.
-///
-/// # Errors
-/// When the connection broke, or replies were not taken.
-pub async fn run(
-    server: &Arc<Server>,
-    queries: &[Query],
-    protocol: Protocol,
-    wire: &mut Wire,
-) -> io::Result<Duration> {
-    let (shards, begun) = (server.shards.load_full(), wire.begin());
-    let (replica, consistency) = (Arc::clone(&shards.system), queries[0].consistency);
-    let mut span = server.telemetry.tracer.as_ref().and_then(|it| trace_reads(it, queries));
-    if shards.is_split() {
-        let mut reading = Reading { server, replica, protocol, wire };
-        Box::pin(reading.answer_over_shards(&shards, queries)).await?;
-        let took = wire.took(begun);
-        server.telemetry.read.total.record(took);
-        return Ok(took);
-    }
-    let barrier = span.as_ref().map(|span| Box::new(span.own.begin("barrier")));
-    let confirmed = catch_up(&replica, wire.client(), consistency).await;
-    drop(barrier);
-    if let (Some(span), Err(error)) = (&mut span, &confirmed) {
-        span.fail(&error.to_string());
-    }
-    let confirmed_after = wire.took(begun);
-    server.telemetry.read.barrier.record(confirmed_after);
-    let mut reading = Reading { server, replica, protocol, wire };
-    match confirmed {
-        Ok(()) => reading.answer_here(queries).await?,
-        Err(error) => reading.refuse(queries, error).await?,
-    }
-    let took = wire.took(begun);
-    server.telemetry.read.read.record(took.saturating_sub(confirmed_after));
-    server.telemetry.read.total.record(took);
-    Ok(took)
-}
 
 /// A run of queries that is being answered.
 pub(super) struct Reading<'a> {
@@ -118,25 +78,14 @@ impl Reading<'_> {
     /// Goes on at another replica, which is new enough.
     pub async fn answer_at(&mut self, replica: Arc<Replica>, queries: &[Query]) -> io::Result<()> {
         self.replica = replica;
-        self.answer_here(queries).await
-    }
-
-    async fn answer_here(&mut self, queries: &[Query]) -> io::Result<()> {
         match self.server.confirm(self.wire.client(), queries[0].consistency) {
             true => self.answer(queries).await,
             false => Box::pin(self.answer_if_allowed(queries)).await,
         }
     }
 
-    /// Takes note of what the client may cache of queries that are about to be answered.
-    pub async fn remember(&mut self, queries: &[Query]) {
-        let reads = || queries.iter().filter(|query| query.command.is_read());
-        let keys = || cached_keys(reads().map(|query| (query.command, &query.request[..])));
-        self.server.observers.tracking.remember(self.wire.client(), keys).await;
-    }
-
     async fn answer(&mut self, queries: &[Query]) -> io::Result<()> {
-        self.remember(queries).await;
+        remember(self.server, self.wire.client(), queries).await;
         let replica = Arc::clone(&self.replica);
         let mut looks = Looks::new(&replica);
         let mut rest = queries;
@@ -303,6 +252,15 @@ impl Reading<'_> {
     }
 }
 
+/// Registers the keys of queries for client-side caching. This must precede the read.
+async fn remember(server: &Server, client: &Client, queries: &[impl Borrow<Query>]) {
+    let keys = || {
+        let reads = queries.iter().map(Borrow::<Query>::borrow).filter(|it| it.command.is_read());
+        cached_keys(reads.map(|query| (query.command, &query.request[..])))
+    };
+    server.observers.tracking.remember(client, keys).await;
+}
+
 /// Whether a query is for the shard of a view.
 fn check_place(view: &View<'_>, query: &Query) -> Result<(), ReplyError> {
     let is_here = |slot| view.slots().contains(&slot);
@@ -329,11 +287,9 @@ fn keys_to_fetch<'r>(requests: impl Iterator<Item = &'r [Bytes]>) -> Vec<Bytes> 
 /// # Errors
 /// When there is no leader with a quorum.
 pub async fn look_for_item(
-    server: &Server,
+    Reader { server, consistency, touches }: Reader<'_>,
     replica: &Replica,
     item: &Item,
-    consistency: Consistency,
-    touches: bool,
 ) -> Result<Option<Reply>, ReplyError> {
     let keys = || keys_to_fetch(item.requests.iter().map(|request| &request.args[..]));
     // What the server asks for itself is in no statistics.
@@ -356,17 +312,14 @@ pub async fn look_for_item(
 ///
 /// # Errors
 /// When there is no leader with a quorum.
-pub async fn item(
-    server: &Arc<Server>,
-    replica: &Replica,
-    item: &Item,
-    consistency: Consistency,
-) -> Result<Reply, ReplyError> {
-    if let Some(reply) = look_for_item(server, replica, item, consistency, true).await? {
+pub async fn item(reader: Reader<'_>, replica: &Replica, item: &Item) -> Result<Reply, ReplyError> {
+    if let Some(reply) = look_for_item(reader, replica, item).await? {
         return Ok(reply);
     }
+    let Reader { server, consistency, touches } = reader;
     let (item, steps) = (item.clone(), server.config.now().limits.request_steps_max);
     let read = move |view: &mut View<'_>, _: &mut _| {
+        view.count_uses(touches && item.user != keyspace::users::SERVER);
         // These go through all keys, but hold few; or see to that themselves, as KEYS does.
         if !matches!(placement::reach(&item), talus_commands::Reach::All(_)) {
             view.steps().grant(steps);
@@ -387,7 +340,7 @@ pub async fn item(
 pub async fn own(server: &Arc<Server>, db: u32, requests: Vec<Vec<Bytes>>) -> Vec<Reply> {
     let items: Vec<_> =
         requests.into_iter().map(|args| Item { db, ..keyspace::users::own_item(args) }).collect();
-    server.shards.load_full().dispatch(Way::Read(server, Consistency::Linearizable), &items).await
+    server.shards.load_full().dispatch(Way::Read(Reader::linearizable(server)), &items).await
 }
 
 /// The versions of keys, for WATCH. Each by itself: that some others have changed meanwhile is what EXEC will find.

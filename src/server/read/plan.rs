@@ -1,88 +1,214 @@
-//! A run of reads where there are several shards.
+//! The read path: routes a run of queries to their shards and answers them in order.
 //!
-//! Queries of one slot are prepared together: a barrier for each shard that is read here, a call for each that is read elsewhere,
-//! all at once. Then they are answered in their order. What concerns several shards is answered by itself, in between.
+//! Each [`Leg`] of the run has two stages. The *barrier* stage prepares all of its shards concurrently: a read
+//! barrier for a local replica, or one call to a node that has the shard. The *read* stage writes the replies.
 
-use std::io;
+use std::borrow::Borrow;
+use std::ops::Range;
+use std::slice::from_ref;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
+use std::{io, vec};
 
 use futures::future::join_all;
 use proto::log::v1::{Item, Request};
-use resp::{Reply, ReplyError};
+use resp::{Protocol, Reply, ReplyError};
 
-use super::Reading;
-use super::consistency::catch_up_anonymously;
-use super::script_reads;
-use crate::Replica;
+use super::consistency::catch_up;
+use super::{Reading, remember, script_reads};
+use crate::connection::accounting::trace_reads;
+use crate::connection::wire::Wire;
 use crate::session::Query;
-use crate::shards::{self, Route, Shards, Way};
+use crate::shards::{self, Groups, Leg, Reader, Route, Shards, Way};
+use crate::{Client, Replica, Server, now};
+use talus_base::telemetry::traces::Span;
 use talus_replication::keyspace::placement;
 
-/// Where the answer to a query comes from.
-#[derive(Clone)]
+/// Answers queries of one consistency level in order. Returns how long that took, not counting the time
+/// that the client took to read the replies.
+///
+/// # Errors
+/// When the connection broke, or the client did not read its replies.
+pub async fn run(
+    server: &Arc<Server>,
+    mut queries: &[Query],
+    protocol: Protocol,
+    wire: &mut Wire,
+) -> io::Result<Duration> {
+    let (shards, begun) = (server.shards.load_full(), wire.begin());
+    let span = server.telemetry.tracer.as_ref().and_then(|it| trace_reads(it, queries));
+    let mut barriers = Barriers { server, shards: &shards, span, took: Duration::ZERO };
+    let mut reading = Reading { server, replica: Arc::clone(&shards.system), protocol, wire };
+    while !queries.is_empty() {
+        let table = shards.table.load_full();
+        let slot_of = |it: &Query| placement::one_slot_of(it.command, &it.request);
+        let (mut source, count) = match table.next_leg(queries, slot_of, || shards.keeps_order()) {
+            Leg::One(route, count) => {
+                (barriers.one(reading.wire.client(), route, &queries[..count]).await, count)
+            }
+            Leg::Wide => (Source::elsewhere(), 1),
+            Leg::Scattered(groups) => {
+                let sources =
+                    Box::pin(barriers.each(reading.wire.client(), &groups, queries)).await;
+                queries = Box::pin(reading.interleave(&groups, sources, queries)).await?;
+                continue;
+            }
+        };
+        reading.answer_from(&mut source, &queries[..count]).await?;
+        queries = &queries[count..];
+    }
+    let (took, stages) = (wire.took(begun), &server.telemetry.read);
+    stages.barrier.record(barriers.took);
+    stages.read.record(took.saturating_sub(barriers.took));
+    stages.total.record(took);
+    Ok(took)
+}
+
+/// Where the answers to the queries of one shard come from.
 enum Source {
-    /// A replica here, which is new enough.
-    Here(Arc<Replica>),
-    /// It is there already.
-    Reply(Reply),
-    /// It is yet to be asked for.
-    Elsewhere,
+    /// A local replica that is recent enough.
+    Local(Arc<Replica>),
+    /// Another node's replies to the first queries. The remaining queries are dispatched one by one.
+    Remote(vec::IntoIter<Reply>),
+    /// The shard cannot be read.
+    Unavailable(ReplyError),
+}
+
+impl Source {
+    fn elsewhere() -> Self {
+        Self::Remote(vec::IntoIter::default())
+    }
+}
+
+/// The barrier stage of one run, with its total time and its trace.
+struct Barriers<'a> {
+    server: &'a Arc<Server>,
+    shards: &'a Shards,
+    span: Option<Box<Span>>,
+    took: Duration,
+}
+
+impl Barriers<'_> {
+    async fn one(&mut self, client: &Client, route: &Route, queries: &[Query]) -> Source {
+        let begun = now();
+        let source = self.prepare(client, route, queries).await;
+        self.record(begun..now(), from_ref(&source));
+        source
+    }
+
+    async fn each(
+        &mut self,
+        client: &Client,
+        groups: &Groups<'_>,
+        queries: &[Query],
+    ) -> Vec<Source> {
+        let begun = now();
+        let part = |places: &[usize]| Vec::from_iter(places.iter().map(|at| &queries[*at]));
+        let parts = Vec::from_iter(groups.iter().map(|(route, places)| (route, part(places))));
+        let sources =
+            join_all(parts.iter().map(|(route, it)| self.prepare(client, route, it))).await;
+        self.record(begun..now(), &sources);
+        sources
+    }
+
+    fn record(&mut self, time: Range<Instant>, sources: &[Source]) {
+        self.took += time.end - time.start;
+        let Some(span) = &mut self.span else { return };
+        span.own.record("barrier", time);
+        for source in sources {
+            if let Source::Unavailable(error) = source {
+                return span.fail(&error.to_string());
+            }
+        }
+    }
+
+    async fn prepare(
+        &self,
+        client: &Client,
+        route: &Route,
+        queries: &[impl Borrow<Query>],
+    ) -> Source {
+        route.count(queries.len());
+        let Some(replica) = route.serving() else {
+            return Box::pin(self.fetch(client, route, queries)).await;
+        };
+        match catch_up(route, &replica, client, queries[0].borrow().consistency).await {
+            Ok(()) => Source::Local(replica),
+            // The replica has just left this node.
+            Err(_) if route.serving().is_none() => Source::elsewhere(),
+            Err(error) => Source::Unavailable(error),
+        }
+    }
+
+    async fn fetch(
+        &self,
+        client: &Client,
+        route: &Route,
+        queries: &[impl Borrow<Query>],
+    ) -> Source {
+        // A remote script goes through the log, and later queries must not be read before it.
+        let plain = queries.iter().map(Borrow::<Query>::borrow);
+        let items = Vec::from_iter(plain.take_while(|it| !it.command.is_script()).map(item_of));
+        if items.is_empty() || self.shards.system.serves().is_err() {
+            return Source::elsewhere();
+        }
+        remember(self.server, client, &queries[..items.len()]).await;
+        let (reader, items) =
+            (Reader::of(self.server, queries[0].borrow()), Vec::from_iter(&items));
+        let replies = match shards::fetch(reader, self.shards, route, &items).await {
+            // Only the first query waits for a shard that is down; otherwise each would time out in turn.
+            Err(_) => shards::read(reader, self.shards, route, &items[..1]).await,
+            fetched => fetched,
+        };
+        replies.map_or_else(Source::Unavailable, |replies| Source::Remote(replies.into_iter()))
+    }
 }
 
 impl Reading<'_> {
-    pub(crate) async fn answer_over_shards(
+    /// Answers the grouped queries in their original order. Returns the queries that follow them.
+    async fn interleave<'q>(
         &mut self,
-        shards: &Shards,
-        mut queries: &[Query],
-    ) -> io::Result<()> {
-        while let [first, ..] = queries {
-            let slot_of = |it: &Query| placement::one_slot_of(it.command, &it.request);
-            let slots = shards.together(queries.iter().map_while(slot_of));
-            let (some, rest) = queries.split_at(slots.len().max(1));
-            self.remember(some).await;
-            match slots.is_empty() {
-                true => self.answer_from(Source::Elsewhere, std::slice::from_ref(first)).await?,
-                false => self.answer_by_slot(shards, some, &slots).await?,
-            }
-            queries = rest;
+        groups: &Groups<'_>,
+        mut sources: Vec<Source>,
+        mut queries: &'q [Query],
+    ) -> io::Result<&'q [Query]> {
+        let mut group_at = vec![0; groups.places.len()];
+        for (group, (_, places)) in groups.iter().enumerate() {
+            places.iter().for_each(|at| group_at[*at] = group);
         }
-        Ok(())
+        for same in group_at.chunk_by(usize::eq) {
+            self.answer_from(&mut sources[same[0]], &queries[..same.len()]).await?;
+            queries = &queries[same.len()..];
+        }
+        Ok(queries)
     }
 
-    async fn answer_by_slot(
+    async fn answer_from(&mut self, source: &mut Source, queries: &[Query]) -> io::Result<()> {
+        match source {
+            Source::Local(replica) => self.answer_at(Arc::clone(replica), queries).await,
+            Source::Remote(replies) => Box::pin(self.relay(replies, queries)).await,
+            Source::Unavailable(error) => self.refuse(queries, error.clone()).await,
+        }
+    }
+
+    async fn relay(
         &mut self,
-        shards: &Shards,
+        fetched: &mut vec::IntoIter<Reply>,
         queries: &[Query],
-        slots: &[u16],
     ) -> io::Result<()> {
-        let groups = shards.group(0..queries.len(), |at| slots[at]);
-        let (server, mut sources) = (self.server, vec![Source::Elsewhere; queries.len()]);
-        let prepared = join_all(groups.iter().map(|(route, places)| {
-            prepare(server, shards, route, places.iter().map(|at| &queries[*at]).collect())
-        }));
-        for (found, (_, places)) in prepared.await.into_iter().zip(groups.iter()) {
-            places.iter().zip(found).for_each(|(at, source)| sources[*at] = source);
-        }
-        let (mut sources, mut at) = (sources.into_iter().peekable(), 0);
-        while let Some(source) = sources.next() {
-            let is_same = |next: &Source| matches!((&source, next), (Source::Here(a), Source::Here(b)) if Arc::ptr_eq(a, b));
-            let count = 1 + std::iter::from_fn(|| sources.next_if(is_same)).count();
-            self.answer_from(source, &queries[at..at + count]).await?;
-            at += count;
+        for query in queries {
+            let reply = match fetched.next() {
+                Some(reply) if !self.server.shards.load().is_sent_on(&reply) => {
+                    self.if_allowed(query, reply)
+                }
+                _ => {
+                    remember(self.server, self.wire.client(), from_ref(query)).await;
+                    self.ask_elsewhere(query).await
+                }
+            };
+            self.give_reply(query, reply).await?;
         }
         Ok(())
-    }
-
-    /// Only a replica answers more than one.
-    async fn answer_from(&mut self, source: Source, queries: &[Query]) -> io::Result<()> {
-        let reply = match source {
-            Source::Here(replica) => return self.answer_at(replica, queries).await,
-            Source::Reply(reply) if !self.server.shards.load().is_sent_on(&reply) => {
-                self.if_allowed(&queries[0], reply)
-            }
-            Source::Reply(_) | Source::Elsewhere => self.ask_elsewhere(&queries[0]).await,
-        };
-        self.give_reply(&queries[0], reply).await
     }
 
     /// The reply to a query, from wherever its keys are.
@@ -91,7 +217,7 @@ impl Reading<'_> {
             return script_reads::call(self.server, self.wire.client(), query).await.into();
         }
         let (shards, way) =
-            (self.server.shards.load_full(), Way::Read(self.server, query.consistency));
+            (self.server.shards.load_full(), Way::Read(Reader::of(self.server, query)));
         let reply = shards.dispatch(way, &[item_of(query)]).await.swap_remove(0);
         self.if_allowed(query, reply)
     }
@@ -105,41 +231,6 @@ impl Reading<'_> {
             return reply;
         }
         self.server.recheck_read(client, &query.request, query.consistency).map(|_| reply).into()
-    }
-}
-
-/// The sources of the first queries of one shard.
-async fn prepare(
-    server: &Arc<crate::Server>,
-    shards: &Shards,
-    route: &Route,
-    queries: Vec<&Query>,
-) -> Vec<Source> {
-    route.count(queries.len());
-    let Some(replica) = route.serving() else {
-        // Scripts go through the log there, and what follows must not be read before them.
-        let items: Vec<_> =
-            queries.iter().copied().take_while(|it| !it.command.is_script()).map(item_of).collect();
-        if items.is_empty() || shards.system.serves().is_err() {
-            return Vec::new();
-        }
-        let items = Vec::from_iter(&items);
-        let replies = match shards::fetch(server, shards, route, &items).await {
-            // The first waits for all, or each would wait in its turn for a shard that is down.
-            Err(_) => {
-                Box::pin(shards::read(server, shards, route, &items[..1], queries[0].consistency))
-                    .await
-            }
-            fetched => fetched,
-        };
-        let replies = replies.unwrap_or_else(|error| vec![error.into(); items.len()]);
-        return replies.into_iter().map(Source::Reply).collect();
-    };
-    match catch_up_anonymously(&replica, queries[0].consistency).await {
-        Ok(()) => vec![Source::Here(replica); queries.len()],
-        // It has just left this node.
-        Err(_) if route.serving().is_none() => Vec::new(),
-        Err(error) => vec![Source::Reply(error.into()); queries.len()],
     }
 }
 

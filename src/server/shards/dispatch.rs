@@ -8,18 +8,19 @@
 //! * What concerns all shards meets each slot once, whatever splits meanwhile: each says where the next begins.
 //! * An error of a write is definite only if no part of it was done.
 
+use std::borrow::Borrow;
 use std::collections::BTreeMap;
+use std::slice::from_ref;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use proto::log::v1::{Item, Request};
 use resp::{Reply, ReplyError};
 use storage::{SLOTS, slot_of};
 
-use super::{Route, Shards, remote};
-use crate::{Server, read};
-use talus_base::config::Consistency;
+use super::{Groups, Leg, Reader, Route, Shards, remote};
+use crate::read;
 use talus_base::telemetry::traces::Parent;
 use talus_commands::{Merge, Reach};
 use talus_replication::keyspace::{placement, users};
@@ -31,49 +32,13 @@ pub enum Way<'a> {
     /// By the log, perhaps as a part of a trace.
     Log(Option<&'a Parent>),
     /// From a state that is new enough for a level.
-    Read(&'a Arc<Server>, Consistency),
-}
-
-/// Places in a list, by their shards. All go by one map: with a split in between, two of one slot would go different ways.
-pub(crate) struct Groups<'s> {
-    system: &'s Route,
-    routes: Arc<Vec<Arc<Route>>>,
-    places: Vec<usize>,
-    /// For each place, how many of the routes begin at its slot or before. The last of those has it; if none, the system shard.
-    shards: Vec<usize>,
-}
-
-impl Groups<'_> {
-    fn are_several(&self) -> bool {
-        self.shards.first() != self.shards.last()
-    }
-
-    /// Each shard with its places, which keep their order.
-    pub fn iter(&self) -> impl Iterator<Item = (&Route, &[usize])> + Send {
-        let mut rest = &self.places[..];
-        self.shards.chunk_by(usize::eq).map(move |same| {
-            let places;
-            (places, rest) = rest.split_at(same.len());
-            (same[0].checked_sub(1).map_or(self.system, |at| &self.routes[at]), places)
-        })
-    }
+    Read(Reader<'a>),
 }
 
 impl Shards {
     /// Has the logs carry out writes. They are handed over when this is first polled, if one shard takes them.
     pub async fn write(&self, items: &[Item], trace: Option<&Parent>) -> Vec<Reply> {
-        if self.is_split() {
-            return Box::pin(self.dispatch(Way::Log(trace), items)).await;
-        }
-        let mut replies = self.system.write_within(items, trace).await;
-        // They are one entry, so the split has come before all of them or none.
-        let left: Vec<_> = (0..items.len()).filter(|at| self.is_sent_on(&replies[*at])).collect();
-        if !left.is_empty() {
-            let items: Vec<_> = left.iter().map(|at| items[*at].clone()).collect();
-            let answers = Box::pin(self.dispatch(Way::Log(trace), &items)).await;
-            left.into_iter().zip(answers).for_each(|(at, reply)| replies[at] = reply);
-        }
-        replies
+        self.dispatch(Way::Log(trace), items).await
     }
 
     /// The same for a request of the server itself.
@@ -84,28 +49,47 @@ impl Shards {
     /// A reply for each item.
     pub(crate) async fn dispatch(&self, way: Way<'_>, items: &[Item]) -> Vec<Reply> {
         let mut replies = Vec::new();
-        while let [first, ..] = &items[replies.len()..] {
-            let (done, rest) = (replies.len(), &items[replies.len()..]);
-            let slots = self.together(rest.iter().map_while(placement::one_slot));
-            match slots.is_empty() {
-                true => replies.push(Box::pin(self.to_several(way, first)).await),
-                // Saves a copy.
-                false if done == 0 => replies = self.by_slot(way, rest, &slots).await,
-                false => replies.extend(self.by_slot(way, rest, &slots).await),
+        while let rest @ [first, ..] = &items[replies.len()..] {
+            let (done, table) = (replies.len(), self.table.load_full());
+            let mut answers = match table.next_leg(rest, placement::one_slot, || self.keeps_order())
+            {
+                Leg::One(route, count) => self.send(way, route, &rest[..count]).await,
+                Leg::Scattered(groups) => Box::pin(self.scatter(way, &groups, rest)).await,
+                Leg::Wide => vec![Box::pin(self.to_several(way, first)).await],
+            };
+            if answers.iter().any(|reply| self.is_sent_on(reply)) {
+                self.follow_redirects(way, rest, &mut answers).await;
+            }
+            match done {
+                0 => replies = answers,
+                _ => replies.extend(answers),
             }
             // It will be sent again, and the others must not overtake it.
-            if replies[done..].iter().any(users::is_outdated) {
+            if replies.len() < items.len() && replies[done..].iter().any(users::is_outdated) {
                 replies.resize(items.len(), ReplyError::OutdatedUser.into());
             }
         }
         replies
     }
 
-    /// Of the slots of successive items, the first ones: those that may be under way together. One shard would not be enough to
-    /// keep their order, for it may just have split.
-    pub(crate) fn together(&self, slots: impl Iterator<Item = u16>) -> Vec<u16> {
-        let (keeps_order, mut first) = (self.live.now().shards.keep_order, None);
-        slots.take_while(|slot| !keeps_order || first.get_or_insert(*slot) == slot).collect()
+    /// Dispatches the items again whose shard has split, and replaces their replies.
+    fn follow_redirects<'a>(
+        &'a self,
+        way: Way<'a>,
+        items: &'a [Item],
+        replies: &'a mut [Reply],
+    ) -> BoxFuture<'a, ()> {
+        let places = Vec::from_iter((0..replies.len()).filter(|at| self.is_sent_on(&replies[*at])));
+        let items = Vec::from_iter(places.iter().map(|at| items[*at].clone()));
+        Box::pin(async move {
+            let answers = self.dispatch(way, &items).await;
+            places.into_iter().zip(answers).for_each(|(at, reply)| replies[at] = reply);
+        })
+    }
+
+    /// Whether a pipeline takes effect in order across slots.
+    pub(crate) fn keeps_order(&self) -> bool {
+        self.live.now().shards.keep_order
     }
 
     /// Whether a reply says that its item is for another shard, which is known from now on.
@@ -115,41 +99,21 @@ impl Shards {
         true
     }
 
-    /// The first items, each to the shard of its slot.
-    async fn by_slot(&self, way: Way<'_>, items: &[Item], slots: &[u16]) -> Vec<Reply> {
-        let (mut replies, mut open) =
-            (vec![Reply::Null; slots.len()], Vec::from_iter(0..slots.len()));
-        while !open.is_empty() {
-            let groups = self.group(open.drain(..), |at| slots[at]);
-            let answers = match way {
-                Way::Log(trace) if groups.are_several() => self.submit(&groups, items, trace).await,
-                _ => {
-                    let sent = join_all(groups.iter().map(|(route, places)| {
-                        self.send(way, route, places.iter().map(|at| &items[*at]).collect())
-                    }));
-                    sent.await.into_iter().flatten().collect()
-                }
-            };
-            for (at, reply) in groups.places.into_iter().zip(answers) {
-                open.extend(self.is_sent_on(&reply).then_some(at));
-                replies[at] = reply;
+    /// Sends each group to its shard, concurrently. The replies are in the order of the items.
+    async fn scatter(&self, way: Way<'_>, groups: &Groups<'_>, items: &[Item]) -> Vec<Reply> {
+        let answers = match way {
+            Way::Log(trace) => self.submit(groups, items, trace).await,
+            Way::Read(_) => {
+                let part = |places: &[usize]| Vec::from_iter(places.iter().map(|at| &items[*at]));
+                let parts =
+                    Vec::from_iter(groups.iter().map(|(route, places)| (route, part(places))));
+                let sent = join_all(parts.iter().map(|(route, it)| self.send(way, route, it)));
+                sent.await.into_iter().flatten().collect()
             }
-        }
+        };
+        let mut replies = vec![Reply::Null; groups.places.len()];
+        groups.places.iter().zip(answers).for_each(|(at, reply)| replies[*at] = reply);
         replies
-    }
-
-    /// Sorts places by the shards of their slots.
-    pub(crate) fn group(
-        &self,
-        places: impl Iterator<Item = usize>,
-        slot_at: impl Fn(usize) -> u16,
-    ) -> Groups<'_> {
-        let routes = self.routes();
-        let after = |slot| routes.partition_point(|route| route.first() <= slot);
-        let mut sorted = Vec::from_iter(places.map(|at| (after(slot_at(at)), at)));
-        sorted.sort_by_key(|(after, _)| *after);
-        let (shards, places) = sorted.into_iter().unzip();
-        Groups { system: &self.system_route, routes, places, shards }
     }
 
     /// Hands each shard its writes, in one round. The replies are in the order of the groups.
@@ -170,18 +134,19 @@ impl Shards {
         self.rounds.submit(count, parts, trace).await
     }
 
-    async fn send(&self, way: Way<'_>, route: &Route, items: Vec<&Item>) -> Vec<Reply> {
+    async fn send(&self, way: Way<'_>, route: &Route, items: &[impl Borrow<Item>]) -> Vec<Reply> {
         route.count(items.len());
         let answered = async {
             self.system.serves()?;
             match way {
                 Way::Log(trace) => {
                     let (awaited, replies) = Awaited::new(items.len());
-                    route.router.submit(items.iter().copied(), awaited, trace);
+                    route.router.submit(items.iter().map(Borrow::borrow), awaited, trace);
                     Ok(replies.await)
                 }
-                Way::Read(server, level) => {
-                    Box::pin(remote::read(server, self, route, &items, level)).await
+                Way::Read(reader) => {
+                    let items: Vec<&Item> = items.iter().map(Borrow::borrow).collect();
+                    Box::pin(remote::read(reader, self, route, &items)).await
                 }
             }
         };
@@ -194,7 +159,7 @@ impl Shards {
             Reach::EachKey(words, merge) => self.to_each_key(way, whole, words, merge).await,
             Reach::All(merge) => self.to_all(way, whole, merge).await,
             Reach::Common => self.to_system_first(way, whole).await,
-            _ => self.send(way, &self.system_route, vec![item]).await.swap_remove(0),
+            _ => self.send(way, &self.system_route, from_ref(item)).await.swap_remove(0),
         }
     }
 
@@ -209,9 +174,11 @@ impl Shards {
         let (mut open, mut order, mut answers) =
             (Vec::from_iter(0..keys.len()), Vec::new(), Vec::new());
         while !open.is_empty() {
-            let groups = self.group(open.drain(..), |at| slot_of(&keys[at][0]));
+            let table = self.table.load_full();
+            let groups = table.group(open.drain(..).map(|at| (at, slot_of(&keys[at][0]))));
             let parts = Vec::from_iter(groups.iter().map(|(route, places)| (route, part(places))));
-            let sent = join_all(parts.iter().map(|(route, it)| self.send(way, route, vec![it])));
+            let sent =
+                join_all(parts.iter().map(|(route, it)| self.send(way, route, from_ref(it))));
             for (reply, (_, places)) in sent.await.into_iter().flatten().zip(groups.iter()) {
                 if self.is_sent_on(&reply) {
                     open.extend(places);
@@ -263,7 +230,7 @@ impl Shards {
 
     /// Where the next shard begins, and the answer of this one. After an error no other is to be asked.
     async fn part(&self, way: Way<'_>, route: &Route, item: &Item) -> (u16, Reply) {
-        match self.send(way, route, vec![item]).await.swap_remove(0) {
+        match self.send(way, route, from_ref(item)).await.swap_remove(0) {
             Reply::Array(pair) => match <[Reply; 2]>::try_from(pair) {
                 Ok([Reply::Integer(end), answer]) => (end as u16, answer),
                 _ => (SLOTS, talus_replication::router::uncertain().into()),

@@ -18,6 +18,7 @@ pub mod map;
 mod relay;
 mod remote;
 pub mod survey;
+mod table;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -38,7 +39,9 @@ pub use jobs::Jobs;
 use map::Map;
 pub use relay::{ChangesStream, listen_regularly, serve_changes};
 pub use remote::serve_read;
-pub(super) use remote::{fetch, read};
+pub(super) use remote::{Reader, fetch, read};
+use table::Table;
+pub(super) use table::{Groups, Leg};
 use talus_base::config::Live;
 use talus_replication::keyspace::shard::Common;
 use talus_replication::router::{Rounds, Router};
@@ -51,8 +54,7 @@ pub struct Shards {
     /// The replica of the system shard.
     pub system: Arc<Replica>,
     system_route: Arc<Route>,
-    /// Those with data, in order.
-    routes: ArcSwap<Vec<Arc<Route>>>,
+    pub(super) table: ArcSwap<Table>,
     /// Held while routes are added.
     routers: Mutex<Routers>,
     rounds: Rounds,
@@ -101,11 +103,11 @@ impl Shards {
         let system_route = Arc::new(Route::new(ShardId::SYSTEM, system.router.clone()));
         system_route.replica.store(Some(Arc::clone(&system)));
         system_route.is_serving.store(true, Relaxed);
-        let (routes, map, read, measured, interest) = Default::default();
+        let (map, read, measured, interest) = Default::default();
         Self {
             system,
+            table: ArcSwap::from_pointee(Table::new(Arc::clone(&system_route))),
             system_route,
-            routes,
             routers: Mutex::new(routers),
             rounds: Rounds::default(),
             map,
@@ -120,7 +122,7 @@ impl Shards {
 
     /// Whether this node knows of a split.
     pub fn is_split(&self) -> bool {
-        !self.routes.load().is_empty()
+        self.table.load().whole().is_none()
     }
 
     /// The replicas here have what was written before this process began.
@@ -152,14 +154,12 @@ impl Shards {
 
     /// The shards with data, in order.
     pub fn routes(&self) -> Arc<Vec<Arc<Route>>> {
-        self.routes.load_full()
+        self.table.load().data_shards()
     }
 
     /// The shard that has a slot, or had it before a split.
     pub fn route_of(&self, slot: u16) -> Arc<Route> {
-        let routes = self.routes.load();
-        let after = routes.partition_point(|route| route.first() <= slot);
-        Arc::clone(after.checked_sub(1).map_or(&self.system_route, |at| &routes[at]))
+        Arc::clone(self.table.load().route_of(slot))
     }
 
     /// The node that leads the shard of a slot, if one is known to.
@@ -199,9 +199,7 @@ impl Shards {
             if parent.shard != shard {
                 let route = Route::new(shard, routers(shard));
                 route.expect(0, parent.nodes());
-                let mut routes = Vec::clone(&self.routes.load());
-                routes.insert(routes.partition_point(|it| it.shard < shard), Arc::new(route));
-                self.routes.store(Arc::new(routes));
+                self.table.store(Arc::new(self.table.load().with(route)));
             }
         };
         if self.route_of(first).shard != shard {
@@ -239,7 +237,7 @@ impl Shards {
     /// The same for what is done ten times a second: of those that rest, a part in each round, unless there `is_news` for all.
     pub fn due(&self, round: usize, is_news: bool) -> Vec<Arc<Replica>> {
         let all_rest = self.system.consensus.is_alone_awake();
-        let routes = self.routes.load();
+        let routes = self.routes();
         // Each look misses the processor's caches, so of many each gets one only every other second.
         let rounds = (routes.len() / 8).clamp(10, 20);
         let due = |(at, route): (usize, &Arc<Route>)| match is_news || at % rounds == round % rounds

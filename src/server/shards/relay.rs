@@ -111,7 +111,7 @@ impl Shards {
         if self.system.consensus.is_alone_awake() {
             return BTreeSet::new();
         }
-        let routes = self.routes.load();
+        let routes = self.routes();
         let unled = routes.iter().filter(|route| route.serving().is_some_and(|it| !it.is_led()));
         unled.inspect(|it| it.relay.listeners.lock().clear()).map(|it| it.shard).collect()
     }

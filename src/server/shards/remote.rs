@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use prost::Message;
 use proto::log::v1::{Batch, Item};
 use proto::node::v1::cluster_client::ClusterClient;
@@ -18,6 +18,7 @@ use tonic::Status;
 
 use super::{Route, Shards};
 use crate::read::consistency::catch_up_anonymously;
+use crate::session::Query;
 use crate::{Server, read};
 use talus_base::config::Consistency;
 
@@ -28,23 +29,42 @@ const CALL_MAX: Duration = Duration::from_secs(30);
 /// Between two looks whether it is, and between two rounds of calls.
 const PAUSE: Duration = Duration::from_millis(20);
 
+/// The options of a read, which hold on whichever node serves it.
+#[derive(Clone, Copy)]
+pub struct Reader<'a> {
+    pub server: &'a Arc<Server>,
+    pub consistency: Consistency,
+    /// Whether the read updates the access time of its keys; see `CLIENT NO-TOUCH`.
+    pub touches: bool,
+}
+
+impl<'a> Reader<'a> {
+    pub fn linearizable(server: &'a Arc<Server>) -> Self {
+        Self { server, consistency: Consistency::Linearizable, touches: true }
+    }
+
+    pub fn of(server: &'a Arc<Server>, query: &Query) -> Self {
+        Self { server, consistency: query.consistency, touches: query.touches }
+    }
+}
+
 /// A reply for each item.
 ///
 /// # Errors
 /// `CLUSTERDOWN` when no replica can be read in time.
 pub async fn read(
-    server: &Arc<Server>,
+    reader: Reader<'_>,
     shards: &Shards,
     route: &Route,
     items: &[&Item],
-    consistency: Consistency,
 ) -> Result<Vec<Reply>, ReplyError> {
-    let (mut replies, patience) = (Vec::new(), server.config.now().raft.read_timeout_ms.duration());
+    let (mut replies, patience) =
+        (Vec::new(), reader.server.config.now().raft.read_timeout_ms.duration());
     let mut deadline = Instant::now() + patience;
     while let rest @ [_, ..] = &items[replies.len()..] {
         let answered = match route.serving() {
-            Some(replica) => read_here(server, &replica, rest, consistency).await,
-            None => fetch(server, shards, route, rest).await,
+            Some(replica) => read_here(reader, &replica, rest).await,
+            None => fetch(reader, shards, route, rest).await,
         };
         match answered {
             Ok(more) => {
@@ -60,15 +80,14 @@ pub async fn read(
 }
 
 async fn read_here(
-    server: &Arc<Server>,
+    reader: Reader<'_>,
     replica: &crate::Replica,
     items: &[&Item],
-    consistency: Consistency,
 ) -> Result<Vec<Reply>, ReplyError> {
-    catch_up_anonymously(replica, consistency).await?;
+    catch_up_anonymously(replica, reader.consistency).await?;
     let mut replies = Vec::with_capacity(items.len());
     for item in items {
-        replies.push(read::item(server, replica, item, consistency).await?);
+        replies.push(read::item(reader, replica, item).await?);
         tokio::task::coop::consume_budget().await;
     }
     Ok(replies)
@@ -80,20 +99,21 @@ async fn read_here(
 /// # Errors
 /// `CLUSTERDOWN` when none does.
 pub async fn fetch(
-    server: &Server,
+    reader: Reader<'_>,
     shards: &Shards,
     route: &Route,
     items: &[&Item],
 ) -> Result<Vec<Reply>, ReplyError> {
     let mut batch = BytesMut::new();
     items.iter().for_each(|item| proto::log::put_item(item, &mut batch));
-    let (batch, consensus) = (batch.freeze(), &shards.system.consensus);
+    let request = ReadRequest { route: None, batch: batch.freeze(), no_touch: !reader.touches };
+    let consensus = &shards.system.consensus;
     for node in route.nodes().into_iter().filter(|node| consensus.is_present(*node)) {
-        let Some(ReadReply { replies, users }) = ask(shards, route, node, batch.clone()).await
+        let Some(ReadReply { replies, users }) = ask(shards, route, node, request.clone()).await
         else {
             continue;
         };
-        if users > server.access().users().version {
+        if users > reader.server.access().users().version {
             read::barrier(&shards.system).await?;
         }
         if let Ok(replies) = resp::decode_replies(&replies) {
@@ -103,7 +123,12 @@ pub async fn fetch(
     Err(ReplyError::ClusterDown("cannot read: no replica of the shard answers".into()))
 }
 
-async fn ask(shards: &Shards, route: &Route, node: NodeId, batch: Bytes) -> Option<ReadReply> {
+async fn ask(
+    shards: &Shards,
+    route: &Route,
+    node: NodeId,
+    request: ReadRequest,
+) -> Option<ReadReply> {
     let (channel, route) = shards.call(node, route.shard)?;
     let mut client = ClusterClient::new(channel).max_decoding_message_size(usize::MAX);
     let is_gone = async {
@@ -112,7 +137,7 @@ async fn ask(shards: &Shards, route: &Route, node: NodeId, batch: Bytes) -> Opti
         }
     };
     tokio::select! {
-        reply = timeout(CALL_MAX, client.read(ReadRequest { route: Some(route), batch })) => {
+        reply = timeout(CALL_MAX, client.read(ReadRequest { route: Some(route), ..request })) => {
             Some(reply.ok()?.ok()?.into_inner())
         }
         () = is_gone => None,
@@ -129,9 +154,10 @@ pub async fn serve_read(server: Arc<Server>, request: ReadRequest) -> Result<Rea
         Batch::decode(request.batch).map_err(|it| Status::invalid_argument(it.to_string()))?;
     let unavailable = |error: ReplyError| Status::unavailable(error.to_string());
     read::barrier(&replica).await.map_err(unavailable)?;
+    let reader = Reader { touches: !request.no_touch, ..Reader::linearizable(&server) };
     let mut replies = BytesMut::new();
     for item in &batch.items {
-        let reply = read::item(&server, &replica, item, Consistency::Linearizable).await;
+        let reply = read::item(reader, &replica, item).await;
         resp::encode(&reply.map_err(unavailable)?, Protocol::Node, &mut replies);
         if replies.len() >= REPLY_BYTES_ENOUGH {
             break;

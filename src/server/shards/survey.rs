@@ -101,7 +101,7 @@ impl Shards {
             requests_per_s: route.requests[1].load(Relaxed),
             replica: route.serving().as_deref().map(Held::of),
         };
-        self.routes.load().iter().map(|route| (route.first(), seen(route))).collect()
+        self.routes().iter().map(|route| (route.first(), seen(route))).collect()
     }
 
     /// What all say that answer.
