@@ -1,4 +1,4 @@
-# Three nodes at ports 7001 to 7003 of this machine, with HTTP at 22001 to 22003:
+# A three-node cluster on local ports 7001 to 7003, with HTTP on 22001 to 22003:
 #
 #   export TALUS_PASSWORD=… TALUS_SECRET=$(openssl rand -hex 32)
 #   docker compose --file conf/image/compose.yaml up --wait
@@ -9,7 +9,7 @@ x-node: &node
   environment:
     TALUS_NODE__UNATTENDED: "true"
     TALUS_NODE__JOIN: talus-1:6379 talus-2:6379 talus-3:6379
-    TALUS_SERVER__PASSWORD: ${TALUS_PASSWORD:?for clients}
+    TALUS_SERVER__PASSWORD: ${TALUS_PASSWORD:?set it to the password for Redis clients}
     TALUS_RAFT__SECRET_FILE: /run/secrets/cluster
   secrets: [cluster]
   mem_limit: 1g

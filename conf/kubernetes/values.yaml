@@ -1,31 +1,33 @@
-# What `make image` has built, wherever you have pushed it. The tag is the chart's version unless one is given.
+# The image built by `make image` and pushed to your registry. The tag defaults to the chart's appVersion.
 image:
   repository: localhost/talus
   tag: ""
   pullSecrets: []
 
-# Three outlast the loss of one, five that of two. Pods join and leave by themselves; 0 pauses the cluster.
+# Three nodes tolerate one failure, and five tolerate two. Pods join and leave the cluster automatically; 0
+# pauses the cluster.
 replicas: 3
 
-# A Secret with the keys `password`, for clients, and `cluster-secret`, for nodes. Empty: the name of the release.
+# Name of a Secret with the keys `password` (for clients) and `cluster-secret` (for nodes). Defaults to the
+# release name.
 secret: ""
 
-# Any of `talus config init`, as in `log.level: debug`; numbers of more than six digits in quotes.
+# Any setting listed by `talus config init`, such as `log.level: debug`. Quote numbers of more than six digits.
 settings: {}
-# Further variables of the container, such as the credentials for backups.
+# Additional environment variables, such as credentials for the backup location.
 env: []
 
 storage:
   size: 10Gi
-  # Empty: the default class.
+  # Leave empty to use the default StorageClass.
   class: ""
 
-# A node divides the limit of its memory.
+# Each node sizes its caches and buffers from the memory limit.
 resources:
   requests: {cpu: 500m, memory: 1Gi}
   limits: {memory: 1Gi}
 
-# No two pods share a value of this label of machines. Empty: they may, as on a laptop.
+# Topology key for pod anti-affinity. Leave empty to allow pods on the same machine, for example on a laptop.
 spreadOver: kubernetes.io/hostname
 nodeSelector: {}
 tolerations: []

@@ -1,4 +1,4 @@
-# Of files that build.sh has laid out in %%{tree}.
+# Packages the files that build.sh stages in %%{tree}.
 Name: talus
 Version: %{talus_version}
 Release: 1
@@ -9,7 +9,7 @@ Recommends: ca-certificates
 
 %description
 Any Redis client works with Talus. A write is acknowledged after it is on the
-disks of a majority of the nodes, and failover needs nobody.
+disks of a majority of the nodes, and failover is automatic.
 
 %install
 cp -a %{tree}/. %{buildroot}

@@ -11,29 +11,29 @@ use std::collections::BTreeSet;
 use std::fmt;
 use utoipa::ToSchema;
 
-/// How bad it is; also the exit code of the doctor.
+/// Severity of a finding, which is also the exit code of `talus doctor`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Grade {
     /// Nothing is wrong.
     Ok = 0,
-    /// Somebody should look at it.
+    /// An operator should investigate.
     Warning = 1,
     /// Clients are not served.
     Failure = 2,
 }
 
-/// What one check has found.
+/// The result of one check.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Finding {
-    /// How bad it is.
+    /// Severity.
     pub grade: Grade,
     /// What was checked.
     #[schema(example = "members")]
     pub topic: String,
-    /// What is so, and why it matters.
+    /// The condition found and its impact.
     pub text: String,
-    /// What to do.
+    /// Suggested fix.
     pub mend: Option<String>,
 }
 
@@ -41,7 +41,7 @@ impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let grade = ["ok", "warn", "FAIL"][self.grade as usize];
         writeln!(f, " {grade:<4}  {:<11} {}", self.topic, self.text)?;
-        self.mend.iter().try_for_each(|mend| writeln!(f, "{:19}mend: {mend}", ""))
+        self.mend.iter().try_for_each(|mend| writeln!(f, "{:19}fix: {mend}", ""))
     }
 }
 
@@ -79,7 +79,7 @@ impl Finding {
     }
 }
 
-/// What is wrong with the cluster, the worst first, each with what mends it.
+/// Lists active alerts with suggested fixes, most severe first.
 #[utoipa::path(get, path = "/v1/alerts", responses(
     (status = 200, body = Vec<Finding>),
     (status = 401, body = Refusal),
@@ -99,16 +99,20 @@ pub fn of(findings: impl IntoIterator<Item = Finding>) -> Vec<Finding> {
 /// Of a cluster that has a location for backups. What fails or is overdue is among its warnings.
 pub fn backups(state: impl Into<String>, is_any_verified: bool) -> Finding {
     let mend = "talus backup create, or talus backup schedule --every 1day";
-    Finding::ok("backups", state).warn_if(!is_any_verified, "nothing is known to restore", mend)
+    Finding::ok("backups", state).warn_if(!is_any_verified, "the data may not be recoverable", mend)
 }
 
 /// All that a view tells, also what is in order.
 pub fn judge(view: &ClusterView) -> Vec<Finding> {
     let mut findings = vec![quorum(view), versions(view)];
     let others = [
-        ("members", "all follow", view.members.iter().filter_map(member).collect()),
-        ("network", "those that answer reach each other", unreached(view)),
-        ("machines", "clocks agree, disks have room, no identity is there twice", warnings(view)),
+        ("members", "all are healthy", view.members.iter().filter_map(member).collect()),
+        ("network", "all running members can reach each other", unreached(view)),
+        (
+            "machines",
+            "clocks agree, disk space is sufficient, node identities are unique",
+            warnings(view),
+        ),
     ];
     for (topic, fine, troubles) in others {
         findings.extend(troubles.is_empty().then(|| Finding::ok(topic, fine)));
@@ -123,16 +127,19 @@ type Trouble = (String, Option<String>);
 
 fn quorum(view: &ClusterView) -> Finding {
     if view.health == Health::NoQuorum {
-        let mend = "start the missing voters; if they are lost for good: talus cluster recover";
+        let mend = "start the missing voters; if they are permanently lost: talus cluster recover";
         return Finding::failure("quorum", view.sentence(), mend);
     }
     let (finding, voters) = (Finding::ok("quorum", view.quorum.to_string()), view.quorum.voters);
     let why = match voters {
         1 => "one voter survives no failure".into(),
-        _ => format!("{voters} voters survive no more failures than {}", voters - 1),
+        _ => format!("{voters} voters tolerate no more failures than {}", voters - 1),
     };
     let any = view.members.iter().find(|member| member.id == view.node);
-    let mend = format!("on another machine: talus serve --join {}", any.map_or("", |it| &it.resp));
+    let mend = format!(
+        "add a voter on another machine: talus serve --join {}",
+        any.map_or("", |it| &it.resp)
+    );
     finding.warn_if(voters == 1 || voters.is_multiple_of(2), &why, mend)
 }
 
@@ -140,20 +147,24 @@ fn versions(view: &ClusterView) -> Finding {
     let named =
         |it: &MemberView| Some(format!("{} (feature level {})", it.version.as_ref()?, it.level?));
     let versions = Vec::from_iter(view.members.iter().filter_map(named).collect::<BTreeSet<_>>());
-    let mend =
-        "talus cluster drain MEMBER, and start it as the newest version, one after the other";
+    let mend = "for one node at a time: talus cluster drain MEMBER, then restart it with the newest \
+         version";
     let finding = Finding::ok("versions", versions.join(", "));
-    finding.warn_if(versions.len() > 1, "what the newer one brings cannot be used", mend)
+    finding.warn_if(
+        versions.len() > 1,
+        "new features are unavailable until all nodes are upgraded",
+        mend,
+    )
 }
 
 fn member(member: &MemberView) -> Option<Trouble> {
     let MemberView { id, resp, state, .. } = member;
     let mend = match state {
         State::Healthy => return None,
-        State::CatchingUp => "wait: talus cluster status --watch".into(),
+        State::CatchingUp => "wait for it to catch up: talus cluster status --watch".into(),
         State::Drained => format!("talus cluster undrain {id}"),
         State::Unreachable => {
-            format!("start it; if it is gone for good: talus cluster remove {id}")
+            format!("start the node; if it is permanently lost: talus cluster remove {id}")
         }
         State::Refused => format!("talus cluster remove {id}, and let it join again"),
         State::Diverged => format!("talus cluster rebuild {id}"),
@@ -167,7 +178,7 @@ fn unreached(view: &ClusterView) -> Vec<Trouble> {
     let pairs = there().flat_map(|from| there().map(move |to| (from, to)));
     let trouble = |(from, to): (&MemberView, &MemberView)| {
         let mend = format!("open that port, or start node {} with --advertise HOST", to.id);
-        (format!("node {} does not reach node {} at {}", from.id, to.id, to.rpc), Some(mend))
+        (format!("node {} cannot reach node {} at {}", from.id, to.id, to.rpc), Some(mend))
     };
     pairs.filter(|(from, to)| from.unheard.contains(&to.id)).map(trouble).collect()
 }
@@ -242,11 +253,11 @@ mod tests {
         let three = [State::Healthy; 3];
         assert!(troubles(&three, |_| ()).is_empty());
         assert!(
-            troubles(&three[..2], |_| ())[0].ends_with("2 voters survive no more failures than 1")
+            troubles(&three[..2], |_| ())[0].ends_with("2 voters tolerate no more failures than 1")
         );
         assert!(troubles(&three, |all| all[1].level = Some(2))[0].contains("(feature level 2)"));
         let one_way = troubles(&three, |all| all[1].unheard = vec![3]);
-        assert_eq!(one_way, ["node 2 does not reach node 3 at 10.0.0.3:16379"]);
+        assert_eq!(one_way, ["node 2 cannot reach node 3 at 10.0.0.3:16379"]);
         let away = troubles(&[State::Healthy, State::Healthy, State::Unreachable], |all| {
             all[1].unheard = vec![3]
         });

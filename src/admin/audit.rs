@@ -34,22 +34,22 @@ const TEXT_BYTES_MAX: usize = 256;
 /// Of the answer to a change.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 
-/// One change that was asked for.
+/// One requested change.
 #[derive(Debug, Clone, Default, Serialize, ToSchema)]
 pub struct Entry {
-    /// When, in milliseconds since 1970.
+    /// Unix time of the request, in milliseconds.
     pub time_ms: u64,
-    /// By whom; none if they were not let in.
+    /// The caller; null if authentication failed.
     #[schema(example = "user ann")]
     pub who: Option<String>,
-    /// From which IP address.
+    /// The caller's IP address.
     pub from: String,
-    /// Method and path, or names of commands.
+    /// HTTP method and path, or command names.
     #[schema(example = "DELETE /v1/members/3")]
     pub what: String,
-    /// The keys, users or settings that commands name first; only for who may read `ACL LOG`.
+    /// The first key, user or setting of each command. Empty unless the reader may run `ACL LOG`.
     pub subject: String,
-    /// What came of it.
+    /// The result of the request.
     #[schema(example = "refused: would_break")]
     pub outcome: String,
 }
@@ -116,7 +116,7 @@ pub async fn record(
         time_ms: wall_clock_ms(),
         from: address.ip().to_canonical().to_string(),
         what: what(&request),
-        outcome: "unknown: given up before the answer".into(),
+        outcome: "unknown: cancelled before the response".into(),
         ..Entry::default()
     };
     let draft = Arc::new(Draft { audit, entry: Mutex::new(entry) });
@@ -142,18 +142,18 @@ fn what(request: &Request) -> String {
 async fn note_outcome(draft: &Draft, response: Response) -> Response {
     let (head, body) = response.into_parts();
     let Ok(body) = to_bytes(body, ANSWER_BYTES_MAX).await else {
-        return Refusal::new(Code::Fault, "the answer is too long").into_response();
+        return Refusal::new(Code::Fault, "the response is too large").into_response();
     };
     let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
     draft.entry().outcome = match answer["code"].as_str() {
         _ if head.status.is_success() => answer["message"].as_str().unwrap_or("done").into(),
-        Some("timeout") => "unknown: there was no answer".into(),
+        Some("timeout") => "unknown: timed out".into(),
         code => format!("refused: {}", code.unwrap_or(head.status.as_str())),
     };
     Response::from_parts(head, Body::from(body))
 }
 
-/// The last changes that this node was asked for over HTTP, the newest first. It needs the right to ACL LOG.
+/// Lists recent changes requested from this node over HTTP, newest first. Requires permission to run ACL LOG.
 #[utoipa::path(get, path = "/v1/audit", responses(
     (status = 200, body = Vec<Entry>),
     (status = 403, body = Refusal),

@@ -134,71 +134,71 @@ impl Right {
     }
 }
 
-/// What may be asked of the leader. This is also how it travels between nodes, where an older
-/// version refuses every field that it does not know: so newer ones are left out unless they are used.
+/// An operation that the leader performs. Nodes forward it in this format. Older versions reject unknown
+/// fields, so newer fields are omitted unless they are used.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "verb", rename_all = "snake_case", deny_unknown_fields)]
 pub enum Action {
-    /// Adds a member that receives the log and does not vote.
+    /// Adds a learner, a member that replicates the log but does not vote.
     AddLearner {
-        /// Where it is.
+        /// The new member's addresses.
         member: NewMember,
     },
-    /// Makes a learner a voter.
+    /// Promotes a learner to voter.
     Promote {
-        /// Which.
+        /// Member ID.
         id: u64,
-        /// Even if it is silent, behind, or a replica for good.
+        /// Promote it even if it is unreachable, lagging or a read replica.
         #[serde(default, skip_serializing_if = "Not::not")]
         force: bool,
     },
-    /// Makes a voter a learner.
+    /// Demotes a voter to learner.
     Demote {
-        /// Which.
+        /// Member ID.
         id: u64,
-        /// Even if what remains has no quorum.
+        /// Proceed even if the remaining voters have no quorum.
         #[serde(default, skip_serializing_if = "Not::not")]
         force: bool,
     },
     /// Removes a member.
     Remove {
-        /// Which.
+        /// Member ID.
         id: u64,
-        /// Even if what remains has no quorum.
+        /// Proceed even if the remaining voters have no quorum.
         #[serde(default)]
         force: bool,
     },
-    /// Makes a learner a voter and removes another member in one step.
+    /// Promotes a learner and removes another member in one step.
     Replace {
-        /// The member that goes.
+        /// ID of the member to remove.
         id: u64,
-        /// The learner that takes its place.
+        /// ID of the learner that replaces it.
         with: u64,
-        /// As for a promotion and a removal.
+        /// Override the safety checks of both the promotion and the removal.
         #[serde(default, skip_serializing_if = "Not::not")]
         force: bool,
     },
-    /// Makes another voter the leader.
+    /// Transfers leadership to another voter.
     Transfer {
-        /// Which; none is the best by priority and log.
+        /// ID of the new leader. Defaults to the best voter by priority and log position.
         to: Option<u64>,
     },
-    /// Prepares a member for being stopped: it does not lead and is not ready, until it starts again.
+    /// Prepares a member for shutdown. Until it restarts, it does not lead and reports not ready.
     Drain {
-        /// Which.
+        /// Member ID.
         id: u64,
-        /// Even if the others are no quorum.
+        /// Proceed even if the other voters have no quorum.
         #[serde(default)]
         force: bool,
     },
-    /// Undoes that.
+    /// Returns a drained member to service.
     Undrain {
-        /// Which.
+        /// Member ID.
         id: u64,
     },
-    /// Has a member that has diverged drop its data and join again, under a new id.
+    /// Makes a diverged member discard its data and rejoin with a new ID.
     Rebuild {
-        /// Which.
+        /// Member ID.
         id: u64,
     },
 }
@@ -244,74 +244,75 @@ impl Action {
     }
 }
 
-/// Where a new member is reached, HOST:PORT each.
+/// The addresses of a new member, each as HOST:PORT.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewMember {
-    /// By Redis clients.
+    /// Address for Redis clients.
     #[schema(example = "10.0.0.4:6379")]
     pub resp: String,
-    /// By other nodes; empty: 10000 above.
+    /// Address for Raft traffic. If empty, the port is the client port + 10000.
     #[serde(default)]
     pub rpc: String,
-    /// By HTTP; empty if it is not reachable.
+    /// HTTP address; empty if HTTP is not reachable.
     #[serde(default)]
     pub http: String,
 }
 
-/// What an action did.
+/// The result of an operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Done {
-    /// In one sentence.
+    /// A one-sentence summary.
     #[schema(example = "node 3 is a voter")]
     pub message: String,
-    /// The member it concerned, if one.
+    /// ID of the affected member, if any.
     pub id: Option<u64>,
     /// The log index it took effect at, if it went through the log.
     pub index: Option<u64>,
 }
 
-/// Whether the cluster does its work.
+/// Overall cluster health.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Health {
-    /// Every member is there and follows.
+    /// Every member is reachable and up to date.
     Healthy,
-    /// It serves, but a member is away, behind or drained, or a shard is short of voters.
+    /// The cluster is available, but a member is unreachable, lagging or drained, or a shard has too few
+    /// voters.
     Degraded,
-    /// It cannot serve: too few voters are there, or they have no leader yet.
+    /// The cluster is unavailable: too few voters are reachable, or no leader is elected yet.
     NoQuorum,
 }
 
-/// The part a member plays.
+/// A member's Raft role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Role {
-    /// A voter whose turn it is.
+    /// The elected leader.
     Leader,
-    /// Counts for the quorum.
+    /// A follower that counts toward the quorum.
     Voter,
-    /// Receives the log on its way to become a voter.
+    /// Replicates the log and does not vote until it is promoted.
     Learner,
-    /// Receives the log for good.
+    /// A read replica, which replicates the log and never votes.
     Replica,
 }
 
-/// How a member is.
+/// A member's state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum State {
-    /// It follows.
+    /// Reachable and up to date.
     Healthy,
-    /// It has not applied what it should.
+    /// Lagging behind the committed log.
     CatchingUp,
-    /// It follows, and may be stopped at any time.
+    /// Still replicating, and safe to stop.
     Drained,
-    /// It does not answer.
+    /// Not responding.
     Unreachable,
-    /// It answers, and may not take part: the warnings say why.
+    /// Reachable, but not allowed to participate. The cluster's warnings give the reason.
     Refused,
-    /// Its data differs from the majority's, so it takes no part.
+    /// Out of service because its data differs from the majority's.
     Diverged,
 }
 
@@ -322,74 +323,75 @@ impl State {
     }
 }
 
-/// One member. What only the member itself knows is missing while it does not answer.
+/// One member. Fields that the member itself reports are null while it is unreachable.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MemberView {
-    /// Its id, never used again.
+    /// Member ID. IDs are never reused.
     pub id: u64,
-    /// Where Redis clients reach it.
+    /// Address for Redis clients.
     pub resp: String,
-    /// Where other nodes reach it.
+    /// Address for Raft traffic.
     pub rpc: String,
-    /// Where HTTP reaches it; may be empty.
+    /// HTTP address; may be empty.
     pub http: String,
-    /// The part it plays.
+    /// Raft role.
     pub role: Role,
-    /// How it is.
+    /// Current state.
     pub state: State,
     /// The newest term it has seen.
     pub term: Option<u64>,
     /// The log index it has applied.
     pub applied: Option<u64>,
-    /// Log entries between the last committed one and the one it has applied.
+    /// Number of committed log entries that it has not applied.
     pub lag: Option<u64>,
-    /// Keys it holds.
+    /// Number of keys.
     pub keys: Option<u64>,
-    /// Bytes its files take.
+    /// Disk space used, in bytes.
     pub disk_bytes: Option<u64>,
-    /// Microseconds to it and back.
+    /// Round-trip time, in microseconds.
     pub rtt_us: Option<u64>,
-    /// What it runs.
+    /// Talus version.
     pub version: Option<String>,
-    /// What has kept it busy for a while.
+    /// Long-running operations in progress.
     #[serde(default)]
     pub busy: Vec<String>,
-    /// Whether Redis clients need a password there.
+    /// Whether it requires a password from Redis clients.
     pub requires_password: Option<bool>,
-    /// The highest feature level that this knows.
+    /// The highest feature level that it supports.
     pub level: Option<u32>,
-    /// Members that it has asked lately and not heard from.
+    /// Members that did not respond to its recent probes.
     #[serde(default)]
     pub unheard: Vec<u64>,
-    /// How much it has to do; an older version does not say.
+    /// Current load. Older versions do not report it.
     pub load: Option<Load>,
 }
 
-/// How much a node has to do.
+/// A node's load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Load {
-    /// For how long it has run.
+    /// Uptime in milliseconds.
     pub uptime_ms: u64,
-    /// Connections of Redis clients.
+    /// Number of connected Redis clients.
     pub clients: u64,
-    /// Commands executed since its start.
+    /// Commands executed since startup.
     pub commands: u64,
-    /// Errors replied since its start.
+    /// Error replies since startup.
     pub errors: u64,
-    /// Bytes that it has allocated.
+    /// Allocated memory, in bytes.
     pub memory_bytes: u64,
 }
 
-/// What the quorum is and how far it is from being lost.
+/// Quorum size and remaining fault tolerance.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Quorum {
-    /// Voters; while membership changes, of the configuration that is closer to losing its quorum.
+    /// Number of voters. During a membership change, this describes the configuration closer to losing its
+    /// quorum.
     pub voters: usize,
-    /// How many of them must be there.
+    /// Voters required for a quorum.
     pub needed: usize,
-    /// How many are there.
+    /// Voters that are reachable.
     pub reachable: usize,
-    /// How many more may be lost.
+    /// Additional voter failures that the cluster can tolerate.
     pub spare: usize,
 }
 
@@ -410,13 +412,13 @@ impl Quorum {
 /// The cluster, seen from one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ClusterView {
-    /// 32 hexadecimal digits.
+    /// Cluster ID: 32 hexadecimal digits.
     pub cluster: String,
-    /// The cluster that was given up for this one. Writes may have been lost then.
+    /// ID of the cluster that this one was recovered from. The recovery may have lost writes.
     pub recovered_from: Option<String>,
-    /// Its name.
+    /// Cluster name.
     pub name: String,
-    /// The node that answers.
+    /// ID of the responding node.
     pub node: u64,
     /// The leader, if one is known.
     pub leader: Option<u64>,
@@ -424,24 +426,24 @@ pub struct ClusterView {
     pub term: u64,
     /// The newest log index it knows to be committed.
     pub committed: u64,
-    /// The feature level of the log: what came with a later one is refused.
+    /// The active feature level. Features of higher levels are refused.
     pub level: u32,
-    /// Members that keep it from rising to one that others know.
+    /// Members that block an upgrade to a feature level that other members support.
     pub level_held_up_by: Vec<u64>,
     /// The quorum.
     pub quorum: Quorum,
-    /// Shards that have fewer voters than they are to have, although there are nodes for them.
+    /// Number of shards with fewer voters than configured, although enough nodes exist.
     #[serde(default)]
     pub shards_short_of_voters: usize,
-    /// Whether it works.
+    /// Overall health.
     pub health: Health,
-    /// 99 of 100 recent writes at the answering node took at most so many microseconds.
+    /// p99 latency of recent writes on the responding node, in microseconds.
     pub commit_p99_us: Option<u64>,
-    /// What an operator should look after although the cluster works: a sentence each, which says after its last
-    /// semicolon what to do.
+    /// Problems that need attention but do not stop the cluster. The text after the last semicolon of each is
+    /// the suggested fix.
     #[serde(default)]
     pub warnings: Vec<String>,
-    /// Everybody, by id.
+    /// All members, ordered by ID.
     pub members: Vec<MemberView>,
 }
 
@@ -549,7 +551,8 @@ pub fn open_members(members: &[MemberView]) -> Option<String> {
     (others_ask && !open.is_empty()).then(|| {
         let open = open.join(", node ");
         format!(
-            "no password is needed at node {open}, unlike elsewhere; set server.password there, too"
+            "no password is needed at node {open}, but other nodes require one; set \
+             server.password on every node"
         )
     })
 }

@@ -12,25 +12,25 @@ use super::routes::{Backend, Input, Output};
 use super::{Code, Done, Refusal};
 use talus_backup::{Error, Job};
 
-/// How the backups of a cluster are.
+/// The backup status of a cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupView {
-    /// Where they lie.
+    /// Backup location.
     #[schema(example = "s3://bucket/talus")]
     pub location: String,
-    /// Seconds from one to the next, if there is a schedule.
+    /// Seconds between scheduled backups; null without a schedule.
     pub every_s: Option<u64>,
-    /// When the last one was taken that is verified, in milliseconds since 1970.
+    /// Unix time at which the last verified backup was taken, in milliseconds.
     pub verified_ms: Option<u64>,
-    /// The last log index that is archived; none with shards.
+    /// The last archived log index; null for a sharded cluster.
     pub archived_index: Option<u64>,
 }
 
-/// How often a backup is to be taken.
+/// A backup schedule.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Interval {
-    /// In seconds; null ends the schedule.
+    /// Seconds between backups; null disables the schedule.
     #[serde(deserialize_with = "Option::deserialize")]
     #[schema(value_type = Option<u64>, required, minimum = 1)]
     pub every_s: Option<NonZeroU64>,
@@ -59,7 +59,7 @@ impl From<Error> for Refusal {
     }
 }
 
-/// Where backups lie, how often they are taken, and how recent they are.
+/// Returns the backup location, the schedule and the time of the last verified backup.
 #[utoipa::path(get, path = "/v1/backup", responses(
     (status = 200, body = BackupView),
     (status = 409, body = Refusal),
@@ -69,7 +69,7 @@ pub(super) async fn backups(State(backend): Backend) -> Output<BackupView> {
     Ok(Json(backend.backups().await?))
 }
 
-/// Has a member take a backup and verify it. Answers when that has begun.
+/// Starts a job that takes and verifies a backup on one member. Returns once the job has started.
 #[utoipa::path(post, path = "/v1/backup/jobs", responses(
     (status = 200, body = Job),
     (status = 409, body = Refusal),
@@ -78,13 +78,13 @@ pub(super) async fn begin_backup(State(backend): Backend) -> Output<Job> {
     Ok(Json(backend.begin_backup().await?))
 }
 
-/// The job that each member runs, or ran last.
+/// Lists each member's current or most recent backup job.
 #[utoipa::path(get, path = "/v1/backup/jobs", responses((status = 200, body = Vec<Job>)))]
 pub(super) async fn backup_jobs(State(backend): Backend) -> Output<Vec<Job>> {
     Ok(Json(backend.backup_jobs().await?))
 }
 
-/// Sets how often a backup is taken.
+/// Sets the backup schedule.
 #[utoipa::path(post, path = "/v1/backup/schedule", request_body = Interval, responses(
     (status = 200, body = Done),
     (status = 409, body = Refusal),

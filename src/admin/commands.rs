@@ -31,33 +31,34 @@ const MEMBERS_MAX: usize = 256;
 /// What may be asked of other members than the one that has checked the caller.
 const FOR_MEMBERS: [&str; 4] = ["client|kill", "client|list", "slowlog|get", "slowlog|reset"];
 
-/// Commands for one connection.
+/// Commands to run on one connection.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Batch {
-    /// Each as it is typed into redis-cli: within double quotes, `\xff` is any byte.
+    /// Commands in redis-cli syntax. Within double quotes, escapes such as `\xff` encode arbitrary bytes.
     #[schema(example = json!(["GET greeting"]))]
     pub commands: Vec<String>,
-    /// The database they begin in.
+    /// The initially selected database.
     #[serde(default)]
     pub db: u32,
-    /// Whether they may change anything.
+    /// Whether commands that change data or server state are allowed.
     #[serde(default)]
     pub allow_changes: bool,
-    /// Who runs them, if not this node; only for CLIENT LIST and KILL, SLOWLOG GET and RESET.
+    /// Members to run the commands on instead of this node. Only for CLIENT LIST, CLIENT KILL, SLOWLOG GET and
+    /// SLOWLOG RESET.
     #[serde(default)]
     pub members: BTreeSet<u64>,
 }
 
-/// What one member has answered.
+/// One member's replies.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Replies {
-    /// Which.
+    /// Member ID.
     pub member: u64,
-    /// One for each command: null, a boolean, an integer, an array, a string with `\\`, `\n` and `\xff` as between
-    /// the quotes of a command, or an object with one of `status`, `error`, `number`, `text` and `map`.
+    /// One reply per command: null, a boolean, an integer, an array, a string (escaped with `\\`, `\n` and
+    /// `\xff`, as in commands), or an object with one of `status`, `error`, `number`, `text` and `map`.
     pub replies: Vec<Value>,
-    /// Why there are none.
+    /// The error, if the member returned no replies.
     pub refusal: Option<Refusal>,
 }
 
@@ -95,11 +96,15 @@ impl Batch {
     pub fn requests(&self) -> Result<Vec<Request>, Refusal> {
         let allowed = |Parsed { command, request, changes }| {
             if changes && !self.allow_changes {
-                let message = format!("{} may change something", name(command));
-                return Err(Refusal::new(Code::Forbidden, message).help("allow changes first"));
+                let message = format!("{} is not a read-only command", name(command));
+                return Err(Refusal::new(Code::Forbidden, message)
+                    .help("set allow_changes, or turn on Allow changes in the console"));
             }
             if !self.members.is_empty() && !FOR_MEMBERS.contains(&command.name) {
-                return Err(bad(format!("{} is not sent to other members", name(command))));
+                return Err(bad(format!(
+                    "{} cannot run on other members; omit `members`",
+                    name(command)
+                )));
             }
             Ok(request)
         };
@@ -108,7 +113,9 @@ impl Batch {
 
     fn parse(&self) -> Result<Vec<Parsed>, Refusal> {
         if self.commands.len() > COMMANDS_MAX || self.members.len() > MEMBERS_MAX {
-            return Err(bad(format!("{COMMANDS_MAX} commands and {MEMBERS_MAX} members at most")));
+            return Err(bad(format!(
+                "a request is limited to {COMMANDS_MAX} commands and {MEMBERS_MAX} members"
+            )));
         }
         self.commands.iter().map(|line| parse(line)).collect()
     }
@@ -124,12 +131,12 @@ fn name(command: &Command) -> String {
 
 fn parse(line: &str) -> Result<Parsed, Refusal> {
     let words = resp::split_arguments(line.as_bytes()).filter(|words| !words.is_empty());
-    let words = words.ok_or_else(|| bad("a command is empty, or its quotes do not match"))?;
+    let words = words.ok_or_else(|| bad("a command is empty or has unbalanced quotes"))?;
     let request: Request = words.into_iter().map(Bytes::from).collect();
     let command = talus_commands::find(&request).map_err(bad)?;
     match effect(command, &request).map_err(bad)? {
         Effect::NeedsConnection => {
-            Err(bad(format!("{} needs a connection that lasts", name(command)))
+            Err(bad(format!("{} requires a persistent connection", name(command)))
                 .help("use redis-cli"))
         }
         effect => Ok(Parsed { command, request, changes: effect == Effect::Changes }),
@@ -212,7 +219,8 @@ impl Parsed {
     }
 }
 
-/// Runs Redis's commands as the caller's user, on one connection. None may block or subscribe.
+/// Runs Redis commands on one connection as the caller's ACL user. Blocking and subscribing commands are
+/// refused.
 #[utoipa::path(post, path = "/v1/command", request_body = Batch, responses(
     (status = 200, body = Vec<Replies>),
     (status = 400, body = Refusal),

@@ -40,8 +40,10 @@ pub struct Places(Arc<Semaphore>);
 impl Places {
     fn take(self) -> Result<OwnedSemaphorePermit, Refusal> {
         self.0.try_acquire_owned().map_err(|_| {
-            Refusal::new(Code::Conflict, "too many exports and watchers at this node")
-                .help("ask another node, or raise admin.connections_max: they may take half of it")
+            Refusal::new(Code::Conflict, "too many exports and watchers at this node").help(
+                "use another node, or raise admin.connections_max; exports and change feeds \
+                     may use half of that limit",
+            )
         })
     }
 }
@@ -55,19 +57,19 @@ pub fn routes(limits: &Limits) -> Router<Backend> {
         .route_layer(Extension(places))
 }
 
-/// What is exported.
+/// Export options.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct Form {
-    /// rdb, json or resp.
+    /// Output format: rdb, json or resp.
     format: String,
-    /// Who is to load an RDB file: redis, if left out, or valkey.
+    /// Server that will load the RDB file: redis (the default) or valkey.
     target: Option<String>,
 }
 
-/// All data at one log index, which the header `Talus-Log-Index` tells; with shards at one of each, and without it.
-/// It needs the right to SYNC.
+/// Exports all data at one log index, returned in the `Talus-Log-Index` header. A sharded cluster exports each
+/// shard at its own index and omits the header. Requires permission to run SYNC.
 #[utoipa::path(get, path = "/v1/export", params(Form), responses(
     (status = 200, content_type = "application/octet-stream"),
     (status = 400, body = Refusal),
@@ -81,8 +83,8 @@ pub async fn export(
 ) -> Result<Response, Refusal> {
     let Form { format, target } = form?.0;
     let format = Format::named(&format, target.as_deref().unwrap_or("redis")).ok_or_else(|| {
-        Refusal::new(Code::BadRequest, "there is no such format or target")
-            .help("the formats are rdb, json and resp, the targets redis and valkey")
+        Refusal::new(Code::BadRequest, "unknown export format or target")
+            .help("`format` must be rdb, json or resp; `target` must be redis or valkey")
     })?;
     let place = places.take()?;
     let export = backend.export(reader, format).await?;
@@ -91,14 +93,14 @@ pub async fn export(
     Ok((kind, index, Body::from_stream(holding(place, export.pieces))).into_response())
 }
 
-/// The changes after a cursor, as events `changes` and `bookmark` until one is `error`. It needs the right to
-/// TALUS CHANGES, and tells of the keys that may be read.
+/// Streams changes after a cursor as `changes` and `bookmark` events; an `error` event ends the stream.
+/// Requires permission to run TALUS CHANGES, and includes only keys that the caller may read.
 #[utoipa::path(get, path = "/v1/changes",
     params(
-        ("after" = Option<String>, Query, description = "A cursor or a log index; from now on if left out."),
-        ("prefix" = Option<Vec<String>>, Query, description = "Only keys that begin with one of these."),
+        ("after" = Option<String>, Query, description = "A cursor or log index. Defaults to now."),
+        ("prefix" = Option<Vec<String>>, Query, description = "Only keys with one of these prefixes."),
         ("type" = Option<Vec<String>>, Query, description = "Only keys of these types."),
-        ("Last-Event-ID" = Option<String>, Header, description = "Takes the place of `after`."),
+        ("Last-Event-ID" = Option<String>, Header, description = "Overrides `after`."),
     ),
     responses(
         (status = 200, content_type = "text/event-stream"),

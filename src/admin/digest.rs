@@ -5,43 +5,43 @@ use utoipa::ToSchema;
 
 use super::backend::Quorum;
 
-/// The states of all replicas at one log index.
+/// The digests of all replicas at one log index.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DigestView {
     /// The log index.
     pub index: u64,
     /// Whether every replica that answered has the same state.
     pub equal: bool,
-    /// Replicas whose digest is not the one that a majority of the voters has. Without such a majority nobody
-    /// is named.
+    /// Replicas whose digest differs from that of a majority of voters. Empty if no majority agrees.
     #[serde(default)]
     pub diverged: Vec<u64>,
-    /// Every member.
+    /// One digest per member.
     pub replicas: Vec<ReplicaDigest>,
-    /// Where the cluster has split, all the above is of its system shard, but for `equal` and `diverged`. These are the others.
+    /// The data shards of a sharded cluster. `index` and `replicas` then describe the system shard, while
+    /// `equal` and `diverged` cover all shards.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub shards: Vec<ShardDigests>,
 }
 
-/// The states of the replicas of a shard with data.
+/// The digests of a data shard's replicas.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ShardDigests {
-    /// Its first slot.
+    /// First slot of the shard.
     pub first: u16,
-    /// The index of its log.
+    /// The shard's log index.
     pub index: u64,
-    /// Every member, by its node.
+    /// One digest per replica, identified by node ID.
     pub replicas: Vec<ReplicaDigest>,
 }
 
-/// The state of one replica.
+/// The digest of one replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ReplicaDigest {
-    /// The member.
+    /// Member ID.
     pub id: u64,
-    /// 32 hexadecimal digits, if it answered.
+    /// 32 hexadecimal digits; null if the member returned no digest.
     pub digest: Option<String>,
-    /// Why it did not.
+    /// Why the digest is missing.
     pub error: Option<String>,
 }
 

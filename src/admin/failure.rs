@@ -88,8 +88,8 @@ impl From<BackupError> for Failure {
         let failure = Failure::new(error.to_string());
         match error {
             BackupError::OutOfReach(_) | BackupError::Damaged { .. } => failure.help(
-                "`talus backup list` shows what there is; choose by --backup and --to-…. The \
-                 last ten seconds may not be archived yet",
+                "run `talus backup list` to see what can be restored, then select it with \
+                 --backup, --to-index or --to-time; the last 10 seconds may not be archived yet",
             ),
             _ => failure,
         }
@@ -104,17 +104,20 @@ pub fn data_failure(error: DataError) -> Failure {
         DataError::Foreign(_) | DataError::Occupied(_) => {
             failure.help("choose an empty --data-dir")
         }
-        DataError::Unfinished(_) => failure.help("run it again, or empty the directory"),
-        DataError::Stray(_) => failure.help("move it away"),
+        DataError::Unfinished(_) => {
+            failure.help("run the restore or import again, or empty the directory")
+        }
+        DataError::Stray(_) => failure.help("move it out of the data directory"),
         DataError::Format { .. } => failure.help("run the version that wrote it"),
         DataError::Missing(_) => failure.help(
             "restore it; if it is lost, remove this node from its cluster and join again with an \
              empty --data-dir",
         ),
         DataError::Copied(_) => failure.help(
-            "start it in the original; if that is gone and this is all that was in it when it last \
-             ran, start with --original-is-gone; else remove this node from its cluster and join \
-             again with an empty --data-dir",
+            "start the node from the original directory; if the original is gone and this is a \
+             complete copy made after the node last ran, start with --original-is-gone; \
+             otherwise remove this node from its cluster and join again with an empty \
+             --data-dir",
         ),
         DataError::Io { .. } | DataError::Damaged(_) => failure,
     }

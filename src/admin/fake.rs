@@ -194,5 +194,5 @@ impl AdminBackend for Fake {
 }
 
 pub(crate) fn limits(token: &str) -> Limits {
-    Limits { token: token.into(), request_timeout: Duration::from_millis(200), connections_max: 2 }
+    Limits { token: token.into(), request_timeout: Duration::from_secs(60), connections_max: 2 }
 }

@@ -19,8 +19,10 @@ use talus_base::config::address::host_and_port;
 pub async fn in_time(State(limits): State<Limits>, request: Request, next: Next) -> Response {
     let answer = tokio::time::timeout(limits.request_timeout, next.run(request));
     answer.await.unwrap_or_else(|_| {
-        let message = "the request took too long; what it asked for may still happen";
-        Refusal::new(Code::Timeout, message).help("ask again for the state").into_response()
+        let message = "the request exceeded admin.request_timeout_ms; it may still take effect";
+        Refusal::new(Code::Timeout, message)
+            .help("check the cluster's state before retrying")
+            .into_response()
     })
 }
 
@@ -30,8 +32,7 @@ pub async fn same_origin(request: Request, next: Next) -> Response {
     if is_harmless(&request) {
         return next.run(request).await;
     }
-    Refusal::new(Code::Forbidden, "a page of another origin may not change anything")
-        .into_response()
+    Refusal::new(Code::Forbidden, "cross-origin requests cannot make changes").into_response()
 }
 
 fn is_harmless(request: &Request) -> bool {
@@ -149,13 +150,13 @@ pub fn equal(a: &[u8], b: &[u8]) -> bool {
 /// What is not there.
 pub async fn unknown(request: Request) -> Refusal {
     let path = request.uri().path().to_owned();
-    Refusal::new(Code::NotFound, format!("there is no {path}"))
+    Refusal::new(Code::NotFound, format!("unknown path {path}"))
         .help("GET /api/openapi.json describes every request")
 }
 
 /// What is there, but not for this method.
 pub async fn wrong_method(request: Request) -> Refusal {
     let (method, path) = (request.method().clone(), request.uri().path().to_owned());
-    Refusal::new(Code::BadRequest, format!("{path} does not take {method}"))
+    Refusal::new(Code::BadRequest, format!("{path} does not support {method}"))
         .help("GET /api/openapi.json describes every request")
 }

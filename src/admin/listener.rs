@@ -41,8 +41,7 @@ impl Limited {
                 }
             }
         };
-        let accepted =
-            tls::accept(listener, connections_max as usize, "a client of HTTP", handshake);
+        let accepted = tls::accept(listener, connections_max as usize, "an HTTP client", handshake);
         Ok(Limited { accepted, address, idle_max })
     }
 }

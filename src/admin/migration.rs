@@ -17,7 +17,7 @@ pub enum Order {
     Abort,
 }
 
-/// How the migration is doing, if there is one.
+/// Returns the migration status.
 #[utoipa::path(get, path = "/v1/migration", responses(
     (status = 200, body = Status),
     (status = 503, body = Refusal),
@@ -26,7 +26,7 @@ pub(super) async fn migration(State(backend): Backend) -> Output<Status> {
     Ok(Json(backend.migration().await?))
 }
 
-/// Makes an empty cluster a replica of a Redis or a Valkey.
+/// Starts replicating from a Redis or Valkey server into an empty cluster.
 #[utoipa::path(post, path = "/v1/migration", request_body = Source, responses(
     (status = 200, body = Done),
     (status = 409, body = Refusal),
@@ -39,7 +39,7 @@ pub(super) async fn start_migration(
     Ok(Json(backend.migrate(Order::Start(Box::new(source?.0))).await?))
 }
 
-/// Ends the migration when the cluster has all that the source has. From then on it takes writes.
+/// Completes the migration once the cluster has caught up with the source. The cluster then accepts writes.
 #[utoipa::path(post, path = "/v1/migration/cutover", request_body = Cutover, responses(
     (status = 200, body = Done),
     (status = 409, body = Refusal),
@@ -49,7 +49,7 @@ pub(super) async fn cut_over(State(backend): Backend, how: Input<Cutover>) -> Ou
     Ok(Json(backend.migrate(Order::Cutover(how?.0)).await?))
 }
 
-/// Ends the migration, and deletes all that it has brought.
+/// Aborts the migration and deletes all migrated data.
 #[utoipa::path(delete, path = "/v1/migration", responses(
     (status = 200, body = Done),
     (status = 409, body = Refusal),

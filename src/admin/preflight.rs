@@ -5,17 +5,17 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use utoipa::ToSchema;
 
-/// What an action would do now.
+/// The predicted effect of an operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Preflight {
-    /// In one sentence.
+    /// A one-sentence summary.
     #[schema(example = "node 3 would be removed")]
     pub message: String,
-    /// The quorum now. For a drain, members that are drained count as away.
+    /// The current quorum. For a drain, drained members count as unreachable.
     pub before: Quorum,
-    /// The quorum afterwards.
+    /// The quorum after the operation.
     pub after: Quorum,
-    /// What is lost because it is forced: without force it would be refused for that.
+    /// The consequence of forcing an operation that would otherwise be refused.
     pub loss: Option<String>,
 }
 

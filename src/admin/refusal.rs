@@ -9,14 +9,14 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use utoipa::ToSchema;
 
-/// Why a request was not carried out.
+/// An error response.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, thiserror::Error)]
 pub struct Refusal {
-    /// For programs.
+    /// Machine-readable error code.
     pub code: Code,
-    /// For people: what is wrong, or what the request would have broken.
+    /// Human-readable cause.
     pub message: String,
-    /// For people: what to do instead.
+    /// Suggested fix.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub help: Option<String>,
 }
@@ -24,7 +24,7 @@ pub struct Refusal {
 /// A row is what a code means, its name, its status, and what to do about it.
 macro_rules! codes {
     ($(#[doc = $meaning:literal] $name:ident, $status:ident, $advice:literal;)*) => {
-        /// The kinds of refusals.
+        /// Error codes of the HTTP API.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
         #[serde(rename_all = "snake_case")]
         pub enum Code {
@@ -53,30 +53,30 @@ macro_rules! codes {
 }
 
 codes! {
-    /// The request cannot be understood.
+    /// The request is malformed.
     BadRequest, BAD_REQUEST, "Nothing was done. `/api/openapi.json` describes every request.";
-    /// The token, or the password of a user, is missing or wrong.
+    /// The token or password is missing or wrong.
     Unauthorized, UNAUTHORIZED, "Nothing was done. Send `admin.token`, or a user and password.";
-    /// This user, or a web page of another origin, may not do this.
-    Forbidden, FORBIDDEN, "Nothing was done. Ask as a user who has [the right](security.md#who-is-let-in).";
+    /// The user lacks permission, or a cross-origin request tried to make a change.
+    Forbidden, FORBIDDEN, "Nothing was done. Authenticate as a user with [the required permission](security.md#who-is-let-in).";
     /// There is no such member or path.
     NotFound, NOT_FOUND, "Nothing was done. `talus cluster status` lists the members.";
-    /// It would break something that works.
-    WouldBreak, CONFLICT, "Nothing was done. Mend what the message names, and ask again.";
-    /// Another change is in progress, or a member is not fit for this one.
-    Conflict, CONFLICT, "Wait, or mend what the message names; then ask again.";
-    /// It must be asked of the leader, and could not be passed on.
-    NotLeader, MISDIRECTED_REQUEST, "Ask again. A change may have begun, and is then finished.";
-    /// There is no leader, or it does not answer.
-    NoLeader, SERVICE_UNAVAILABLE, "A change may have reached it before. Look at the state, and ask again.";
-    /// The node that is asked is no member any more.
-    Removed, GONE, "Nothing was done. Ask another node.";
-    /// The changes that are asked for are not kept.
-    NotKept, GONE, "Do as for `-NOTKEPT`.";
-    /// It took too long; it may still happen.
-    Timeout, GATEWAY_TIMEOUT, "Look at the state, and ask again.";
-    /// The node cannot do it.
-    Fault, INTERNAL_SERVER_ERROR, "A part may have been done. The message and the node's log say why.";
+    /// The change failed a safety check, for example because it would break the quorum.
+    WouldBreak, CONFLICT, "Nothing was done. Fix the cause given in the message, then retry.";
+    /// Another change is in progress, or a member's state does not allow this one.
+    Conflict, CONFLICT, "Wait, or fix the cause given in the message; then retry.";
+    /// The request needs the leader and could not be forwarded.
+    NotLeader, MISDIRECTED_REQUEST, "Retry. If the change has already started, the retry completes it.";
+    /// There is no leader, or the leader is unreachable.
+    NoLeader, SERVICE_UNAVAILABLE, "The change may have reached the leader. Check the cluster's state, then retry.";
+    /// This node has been removed from the cluster.
+    Removed, GONE, "Nothing was done. Send the request to another node.";
+    /// The change feed does not retain the requested changes.
+    NotKept, GONE, "See `-NOTKEPT`.";
+    /// The request timed out and may still take effect.
+    Timeout, GATEWAY_TIMEOUT, "Check the cluster's state, then retry.";
+    /// The node failed to complete the request.
+    Fault, INTERNAL_SERVER_ERROR, "The request may be partly applied. See the message and the node's log for the cause.";
 }
 
 impl fmt::Display for Refusal {

@@ -84,7 +84,7 @@ pub fn guarded_for_readers() -> Router<Arc<dyn AdminBackend>> {
 /// The description of the interface.
 #[derive(OpenApi)]
 #[openapi(
-    info(title = "Talus", description = "Health, metrics and membership of a Talus node."),
+    info(title = "Talus", description = "The administration and monitoring API of a Talus node."),
     paths(
         live,
         ready,
@@ -137,66 +137,66 @@ pub struct Description;
 /// Whether the node is ready, and if not, why.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct Readiness {
-    /// Whether clients should be sent here.
+    /// Whether the node can serve clients.
     pub ready: bool,
-    /// Why not.
+    /// Why the node is not ready.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }
 
-/// Who takes the place of a member.
+/// The replacement for a member.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Replacement {
-    /// A learner that has caught up.
+    /// ID of a learner that has caught up.
     pub with: u64,
 }
 
-/// Who is to lead.
+/// The target of a leadership transfer.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Transferee {
-    /// A voter; if left out, the best by priority and log.
+    /// ID of a voter. Defaults to the best voter by priority and log position.
     pub to: Option<u64>,
 }
 
-/// Whether a change is made at any price.
+/// Whether to override safety checks.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct Force {
-    /// Even if it would be refused to protect the quorum; the answer says what is lost.
+    /// Override the quorum safety checks. The response states the consequences.
     #[serde(default)]
     force: bool,
 }
 
-/// Whether the losses of a recovery are accepted.
+/// Confirmation of a recovery that may lose data.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Recovery {
-    /// If not, the refusal lists them.
+    /// Set to true to recover. Otherwise the error response describes what would be lost.
     #[serde(default, rename = "unsafe")]
     pub is_confirmed: bool,
 }
 
-/// Which keys are compared.
+/// The slot range to compare.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct Slots {
-    /// The first slot; 0 if left out.
+    /// First slot. Defaults to 0.
     first: Option<u16>,
-    /// The last one; 16383 if left out.
+    /// Last slot. Defaults to 16383.
     last: Option<u16>,
 }
 
-/// Whether the process runs.
+/// Liveness probe: succeeds while the process is running.
 #[utoipa::path(get, path = "/health/live", responses((status = 200, body = str)))]
 async fn live() -> &'static str {
     "live\n"
 }
 
-/// Whether clients should be sent here.
+/// Readiness probe: succeeds if the node can serve clients.
 #[utoipa::path(get, path = "/health/ready", responses(
     (status = 200, body = Readiness),
     (status = 503, body = Readiness),
@@ -211,7 +211,7 @@ async fn ready(State(backend): Backend) -> impl IntoResponse {
     }
 }
 
-/// All metrics, in the text format of Prometheus.
+/// Returns all metrics in the Prometheus text format.
 #[utoipa::path(get, path = "/metrics", responses((status = 200, body = str)))]
 async fn metrics(State(backend): Backend) -> impl IntoResponse {
     const FORMAT: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -222,7 +222,7 @@ async fn openapi() -> Json<utoipa::openapi::OpenApi> {
     Json(Description::openapi())
 }
 
-/// The members and how they are.
+/// Returns the cluster's health and members.
 #[utoipa::path(get, path = "/v1/cluster", responses(
     (status = 200, body = ClusterView),
     (status = 401, body = Refusal),
@@ -231,7 +231,7 @@ async fn cluster(State(backend): Backend) -> Output<ClusterView> {
     Ok(Json(backend.cluster().await?))
 }
 
-/// Adds a member that receives the log and does not vote.
+/// Adds a learner, a member that replicates the log but does not vote.
 #[utoipa::path(post, path = "/v1/members", request_body = NewMember, responses(
     (status = 200, body = Done),
     (status = 400, body = Refusal),
@@ -243,7 +243,7 @@ async fn add_learner(State(backend): Backend, member: Input<NewMember>) -> Outpu
     run(&backend, Action::AddLearner { member: complete(member)? }).await
 }
 
-/// Makes a learner that has caught up a voter.
+/// Promotes a learner that has caught up to voter.
 #[utoipa::path(post, path = "/v1/members/{id}/promote", params(("id" = u64, Path), Force), responses(
     (status = 200, body = Done),
     (status = 404, body = Refusal),
@@ -254,7 +254,7 @@ async fn promote(State(backend): Backend, id: Member, forced: Forced) -> Output<
     run(&backend, Action::Promote { id: id?.0, force: forced?.force }).await
 }
 
-/// Makes a voter a learner.
+/// Demotes a voter to learner.
 #[utoipa::path(post, path = "/v1/members/{id}/demote", params(("id" = u64, Path), Force), responses(
     (status = 200, body = Done),
     (status = 404, body = Refusal),
@@ -265,7 +265,7 @@ async fn demote(State(backend): Backend, id: Member, forced: Forced) -> Output<D
     run(&backend, Action::Demote { id: id?.0, force: forced?.force }).await
 }
 
-/// Removes a member. Its id is never used again.
+/// Removes a member. Its ID is never reused.
 #[utoipa::path(delete, path = "/v1/members/{id}", params(("id" = u64, Path), Force), responses(
     (status = 200, body = Done),
     (status = 404, body = Refusal),
@@ -276,7 +276,7 @@ async fn remove(State(backend): Backend, id: Member, forced: Forced) -> Output<D
     run(&backend, Action::Remove { id: id?.0, force: forced?.force }).await
 }
 
-/// Makes a learner a voter and removes the member `id` in one step.
+/// Promotes a learner and removes the member `id` in one step.
 #[utoipa::path(
     post, path = "/v1/members/{id}/replace", params(("id" = u64, Path), Force),
     request_body = Replacement,
@@ -296,7 +296,7 @@ async fn replace(
     run(&backend, Action::Replace { id: id?.0, with: by?.with, force: forced?.force }).await
 }
 
-/// Prepares a member for being stopped, and answers when that is safe.
+/// Prepares a member for shutdown, and returns when it is safe to stop.
 #[utoipa::path(post, path = "/v1/members/{id}/drain", params(("id" = u64, Path), Force), responses(
     (status = 200, body = Done),
     (status = 404, body = Refusal),
@@ -307,7 +307,7 @@ async fn drain(State(backend): Backend, id: Member, forced: Forced) -> Output<Do
     run(&backend, Action::Drain { id: id?.0, force: forced?.force }).await
 }
 
-/// Makes a member that was drained ready again.
+/// Returns a drained member to service.
 #[utoipa::path(post, path = "/v1/members/{id}/undrain", params(("id" = u64, Path)), responses(
     (status = 200, body = Done),
     (status = 404, body = Refusal),
@@ -318,7 +318,7 @@ async fn undrain(State(backend): Backend, id: Member) -> Output<Done> {
     run(&backend, Action::Undrain { id: id?.0 }).await
 }
 
-/// Has a member that has diverged drop its data and join again, under a new id.
+/// Makes a diverged member discard its data and rejoin with a new ID.
 #[utoipa::path(post, path = "/v1/members/{id}/rebuild", params(("id" = u64, Path)), responses(
     (status = 200, body = Done),
     (status = 404, body = Refusal),
@@ -329,7 +329,7 @@ async fn rebuild(State(backend): Backend, id: Member) -> Output<Done> {
     run(&backend, Action::Rebuild { id: id?.0 }).await
 }
 
-/// Makes another voter the leader.
+/// Transfers leadership to another voter.
 #[utoipa::path(post, path = "/v1/leader/transfer", request_body = Transferee, responses(
     (status = 200, body = Done),
     (status = 404, body = Refusal),
@@ -341,7 +341,7 @@ async fn transfer(State(backend): Backend, transferee: Input<Transferee>) -> Out
     run(&backend, Action::Transfer { to: transferee.to }).await
 }
 
-/// What a change would do to the quorum, or why it would be refused. Nothing changes.
+/// Dry run: returns a change's effect on the quorum, or why it would be refused.
 // A path of its own: an older version would overlook a parameter, and make the change.
 #[utoipa::path(post, path = "/v1/preflight", request_body = Action, responses(
     (status = 200, body = Preflight),
@@ -363,7 +363,7 @@ async fn snapshot(State(backend): Backend) -> Output<Done> {
     Ok(Json(backend.snapshot().await?))
 }
 
-/// The digest of the state of every replica at one log index.
+/// Returns every replica's digest at one log index.
 #[utoipa::path(get, path = "/v1/digest", responses(
     (status = 200, body = DigestView),
     (status = 503, body = Refusal),
@@ -372,7 +372,7 @@ async fn digest(State(backend): Backend) -> Output<DigestView> {
     Ok(Json(backend.digest().await?))
 }
 
-/// Compares the replicas, and takes those out of service that differ from a majority of the voters.
+/// Compares the replicas, and takes any that differ from a majority of voters out of service.
 #[utoipa::path(post, path = "/v1/verify", params(Slots), responses(
     (status = 200, body = DigestView),
     (status = 400, body = Refusal),
@@ -386,13 +386,16 @@ async fn verify(
     let (first, last) = (first.unwrap_or(0), last.unwrap_or(SLOTS - 1));
     if first > last || last >= SLOTS {
         let refusal =
-            Refusal::new(Code::BadRequest, format!("there are no slots {first} to {last}"));
-        return Err(refusal.help(format!("slots go from 0 to {}", SLOTS - 1)));
+            Refusal::new(Code::BadRequest, format!("invalid slot range {first} to {last}"));
+        return Err(refusal.help(format!(
+            "slots range from 0 to {}, and `first` must not exceed `last`",
+            SLOTS - 1
+        )));
     }
     Ok(Json(backend.verify(first..last + 1).await?))
 }
 
-/// Gives up a cluster that has lost its quorum for good: this node goes on as a new one, with its data.
+/// Recovers from permanent quorum loss by bootstrapping a new cluster from this node's data.
 #[utoipa::path(post, path = "/v1/recover", request_body = Recovery, responses(
     (status = 200, body = Done),
     (status = 409, body = Refusal),
@@ -401,13 +404,13 @@ async fn recover(State(backend): Backend, recovery: Input<Recovery>) -> Output<D
     Ok(Json(backend.recover(recovery?.is_confirmed).await?))
 }
 
-/// Every setting of this node, its value and where that comes from.
+/// Lists this node's settings with their values and sources.
 #[utoipa::path(get, path = "/v1/config", responses((status = 200, body = Vec<Shown>)))]
 async fn config(State(backend): Backend) -> Json<Vec<Shown>> {
     Json(backend.settings())
 }
 
-/// The same of any member.
+/// Lists a member's settings with their values and sources.
 #[utoipa::path(get, path = "/v1/members/{id}/config", params(("id" = u64, Path)), responses(
     (status = 200, body = Vec<Shown>),
     (status = 404, body = Refusal),
@@ -426,7 +429,7 @@ fn complete(mut member: NewMember) -> Result<NewMember, Refusal> {
     use talus_base::config::address::{RPC_ABOVE, host_and_port, join_host_port};
     let bad = |text: &str| {
         Refusal::new(Code::BadRequest, format!("'{text}' is not HOST:PORT"))
-            .help(r#"as in {"resp": "10.0.0.4:6379"}"#)
+            .help(r#"for example, {"resp": "10.0.0.4:6379"}"#)
     };
     let (host, port) = host_and_port(&member.resp, 6379).ok_or_else(|| bad(&member.resp))?;
     member.resp = join_host_port(&host, port);

@@ -103,18 +103,18 @@ pub async fn resume(
     Ok(response)
 }
 
-/// As whom somebody is let in.
+/// The authenticated identity.
 #[derive(Serialize, ToSchema)]
 pub struct Admitted {
-    /// For people.
+    /// Human-readable name.
     #[schema(example = "user ann")]
     who: String,
-    /// Of a new session: what to send as `Talus-Session`, beside the cookie.
+    /// ID of a new session. Send it in the `Talus-Session` header, together with the cookie.
     #[serde(skip_serializing_if = "Option::is_none")]
     session: Option<String>,
 }
 
-/// As whom the caller is let in.
+/// Returns the caller's identity.
 #[utoipa::path(get, path = "/v1/session", responses(
     (status = 200, body = Admitted),
     (status = 401, body = Refusal),
@@ -123,7 +123,7 @@ pub(super) async fn who(Extension(Who(who)): Extension<Who>) -> Json<Admitted> {
     Json(Admitted { who, session: None })
 }
 
-/// Begins a session at this node, which stands for the `Authorization` of this request for twelve hours.
+/// Creates a session on this node that replaces the request's `Authorization` header for 12 hours.
 #[utoipa::path(post, path = "/v1/session", responses(
     (status = 200, body = Admitted),
     (status = 401, body = Refusal),

@@ -9,51 +9,51 @@ use super::routes::{Backend, Input, Output};
 use super::{Code, Done, Refusal};
 pub use talus_server::shards::map::Move;
 
-/// The shards of a cluster, and what is going on with them.
+/// A cluster's shards and the operations in progress.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ShardsView {
-    /// In the order of their slots.
+    /// All shards, in slot order.
     pub shards: Vec<ShardView>,
-    /// Whether all have a leader, and nothing is left to do.
+    /// Whether every shard has a leader and no operation is pending.
     pub is_steady: bool,
-    /// Slots at which shards are yet to begin.
+    /// Slots at which splits are pending.
     pub splits: Vec<u16>,
-    /// Whether replicas are moved until the nodes have about as much.
+    /// Whether balancing is in progress.
     pub is_balancing: bool,
-    /// Nodes whose replicas are moved away.
+    /// Nodes whose replicas are being moved to other nodes.
     pub leaving: Vec<u64>,
-    /// The move that is under way.
+    /// The move in progress.
     pub moving: Option<Move>,
     /// The moves that would balance the cluster as it is now.
     pub moves: Vec<Move>,
-    /// Whether there are none only because no disk has the room.
+    /// Whether moves are blocked because no target node has enough disk space.
     #[serde(default)]
     pub lacks_room: bool,
-    /// Whether replicas would move if a node that is away or drained came back.
+    /// Whether moves are waiting for an unreachable or drained node.
     #[serde(default)]
     pub awaits_node: bool,
 }
 
-/// One shard. What only its replicas know is missing while none answers.
+/// One shard. Fields that its replicas report are null while none is reachable.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ShardView {
-    /// Its first slot, by which it is named.
+    /// First slot, which identifies the shard.
     pub first: u16,
-    /// Its last one.
+    /// Last slot.
     pub last: u16,
-    /// The node that leads it.
+    /// Node ID of the leader.
     pub leader: Option<u64>,
-    /// The nodes whose replicas vote.
+    /// Nodes with a voting replica.
     pub voters: Vec<u64>,
-    /// Those whose replicas do not.
+    /// Nodes with a non-voting replica.
     pub learners: Vec<u64>,
-    /// Its keys; not known for a moment after a split.
+    /// Number of keys; briefly unknown after a split.
     pub keys: Option<u64>,
-    /// The size of its data.
+    /// Data size in bytes.
     pub bytes: Option<u64>,
     /// Requests in the last second.
     pub requests_per_s: Option<u64>,
-    /// What is going on with it.
+    /// The operation in progress, if any.
     pub doing: Option<String>,
 }
 
@@ -72,23 +72,23 @@ pub enum Reshard {
     CancelMove,
 }
 
-/// Where to split: one of the two.
+/// A split request. Set exactly one field.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Split {
-    /// So that there are so many shards; the widest are split first.
+    /// Target number of shards. Shards with the most slots are split first.
     pub shards: Option<usize>,
-    /// So that a shard begins at this slot.
+    /// First slot of the new shard.
     pub at: Option<u16>,
 }
 
-/// The shards: their slots, sizes, load, leaders and replicas, and what is going on.
+/// Lists each shard's slots, size, load, leader, replicas and current activity.
 #[utoipa::path(get, path = "/v1/shards", responses((status = 200, body = ShardsView)))]
 pub(super) async fn shards(State(backend): Backend) -> Output<ShardsView> {
     Ok(Json(backend.shards().await?))
 }
 
-/// Splits shards in place. They never merge again.
+/// Splits shards in place. A split cannot be undone.
 #[utoipa::path(post, path = "/v1/shards/split", request_body = Split, responses(
     (status = 200, body = Done),
     (status = 400, body = Refusal),
@@ -99,12 +99,12 @@ pub(super) async fn split(State(backend): Backend, split: Input<Split>) -> Outpu
     let asked = match split?.0 {
         Split { shards: Some(count), at: None } => Reshard::SplitInto(count),
         Split { shards: None, at: Some(slot) } => Reshard::SplitAt(slot),
-        _ => return Err(Refusal::new(Code::BadRequest, "say either `shards` or `at`")),
+        _ => return Err(Refusal::new(Code::BadRequest, "set exactly one of `shards` and `at`")),
     };
     Ok(Json(backend.reshard(asked).await?))
 }
 
-/// Moves replicas, one at a time, until the nodes have about as much.
+/// Moves replicas one at a time until the nodes are balanced.
 #[utoipa::path(post, path = "/v1/shards/balance", responses(
     (status = 200, body = Done),
     (status = 409, body = Refusal),
@@ -114,7 +114,7 @@ pub(super) async fn balance(State(backend): Backend) -> Output<Done> {
     Ok(Json(backend.reshard(Reshard::Balance(true)).await?))
 }
 
-/// Pauses that, after the move that is under way.
+/// Pauses balancing after the current move.
 #[utoipa::path(delete, path = "/v1/shards/balance", responses(
     (status = 200, body = Done),
     (status = 409, body = Refusal),
@@ -135,7 +135,7 @@ pub(super) async fn move_replica(State(backend): Backend, asked: Input<Move>) ->
     Ok(Json(backend.reshard(Reshard::Move(asked?.0)).await?))
 }
 
-/// Gives up the move that is under way, if any, and pauses a balance. A replica that has caught up may still get its vote.
+/// Cancels the current move, if any, and pauses balancing. A replica that has caught up may still be promoted.
 #[utoipa::path(delete, path = "/v1/shards/move", responses(
     (status = 200, body = Done),
     (status = 409, body = Refusal),

@@ -16,182 +16,184 @@ use std::collections::BTreeMap;
 pub use talus_base::telemetry::history::{Event, EventKind, Topology};
 use utoipa::{IntoParams, ToSchema};
 
-/// The numbers of all members.
+/// Statistics of all members.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Stats {
-    /// Everybody, by id.
+    /// All members, ordered by ID.
     pub members: Vec<MemberStats>,
 }
 
-/// The numbers of one member, or why there are none.
+/// One member's statistics, or the reason they are missing.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct MemberStats {
-    /// Its id.
+    /// Member ID.
     pub id: u64,
-    /// What it says.
+    /// The reported statistics.
     pub stats: Option<NodeStats>,
-    /// Why it says nothing.
+    /// Why the statistics are missing.
     pub missing: Option<Missing>,
 }
 
-/// Why a member has not told its numbers.
+/// Why a member reported no statistics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Missing {
-    /// It did not answer in time.
+    /// The request timed out.
     Silent,
-    /// Its version does not know the question.
+    /// The member's version does not support the request.
     Older,
 }
 
-/// What a node counts and measures. Requests count where their client is connected.
+/// A node's statistics. Requests are counted on the node that the client is connected to.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct NodeStats {
-    /// For how long it has run: the clock for rates, which falls when it restarts.
+    /// Uptime in milliseconds, for computing rates. A decrease indicates a restart.
     pub uptime_ms: u64,
-    /// Counts since the start, named as in `/metrics` without `talus_` and `_total`.
+    /// Counters since startup, named as in `/metrics` without `talus_` and `_total`.
     pub counters: BTreeMap<String, u64>,
-    /// Where writes spend their time, in order; the last one is `total`.
+    /// Write latency by stage, in order. The last entry is `total`.
     pub write_stages: Vec<Latency>,
-    /// The same of reads.
+    /// Read latency by stage, in order. The last entry is `total`.
     pub read_stages: Vec<Latency>,
-    /// How long it took, for each command that was called.
+    /// Latency of each command that has been called.
     pub commands: Vec<Latency>,
-    /// The keys that are read most often, the hottest first.
+    /// The most frequently read keys, hottest first.
     pub hot_reads: Vec<HotKey>,
-    /// Those that are written most often.
+    /// The most frequently written keys, hottest first.
     pub hot_writes: Vec<HotKey>,
-    /// The largest keys of each type, as far as they are big.
+    /// The largest keys of each type. Small keys are not listed.
     pub big_keys: Vec<BigKey>,
-    /// Its data.
+    /// Storage engine statistics.
     pub storage: StorageStats,
-    /// Its log.
+    /// Raft log statistics.
     pub log: LogStats,
 }
 
-/// How long a stage or a command takes.
+/// The latency of a stage or command.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct Latency {
-    /// Which.
+    /// Stage or command name.
     #[schema(example = "fsync")]
     pub name: String,
-    /// Since the start.
+    /// Since startup.
     pub all: Times,
-    /// In the last ten to twenty seconds.
+    /// Over the last 10 to 20 seconds.
     pub recent: Times,
 }
 
-/// Some durations; all is 0 if there are none. Percentiles are at most an eighth too large.
+/// A latency summary. All fields are 0 without samples. Percentiles overestimate by at most 12.5%.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct Times {
-    /// How many.
+    /// Number of samples.
     pub count: u64,
-    /// How many a second.
+    /// Samples per second.
     pub per_second: f64,
-    /// Their mean, in microseconds.
+    /// Mean, in microseconds.
     pub mean_us: f64,
-    /// What half of them do not exceed.
+    /// Median, in microseconds.
     pub p50_us: f64,
-    /// What 99 of 100 do not exceed.
+    /// 99th percentile, in microseconds.
     pub p99_us: f64,
 }
 
-/// A key that is used often.
+/// A frequently accessed key.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct HotKey {
-    /// Its database.
+    /// Database number.
     pub db: u32,
-    /// The beginning of its name, with `\xff` for what is not printable; only for who may read all keys.
+    /// Key name, truncated if long, with unprintable bytes escaped like `\xff`. Requires read access to all
+    /// keys.
     pub key: Option<String>,
-    /// Requests a second lately, estimated from samples.
+    /// Recent requests per second, estimated by sampling.
     pub per_second: f64,
 }
 
-/// A key that holds much.
+/// A large key.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct BigKey {
-    /// Its database.
+    /// Database number.
     pub db: u32,
-    /// As of a hot key.
+    /// Key name, truncated if long, with unprintable bytes escaped like `\xff`. Requires read access to all
+    /// keys.
     pub key: Option<String>,
-    /// As TYPE says.
+    /// The type, as returned by TYPE.
     #[serde(rename = "type")]
     #[schema(example = "hash")]
     pub kind: String,
-    /// How many of `unit` it holds.
+    /// Size, measured in `unit`.
     pub size: u64,
     /// `elements` or `bytes`.
     pub unit: String,
 }
 
-/// The data of a node. Counts are those since its store was opened.
+/// A node's storage statistics. Counters start when the store is opened.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct StorageStats {
-    /// Bytes of files.
+    /// Size of the data files, in bytes.
     pub file_bytes: u64,
-    /// Bytes in memory that are on their way to files.
+    /// Bytes in memory that have not been flushed.
     pub unflushed_bytes: u64,
     /// The files by level, from 0.
     pub levels: Vec<LevelStats>,
-    /// Bytes written to files for each byte that was flushed; none before the first.
+    /// Bytes written to files per byte flushed; null before the first flush.
     pub write_amplification: Option<f64>,
     /// Bytes of rows and blocks that are cached.
     pub cache_bytes: u64,
-    /// Rows that were found in memory.
+    /// Row cache hits.
     pub cache_hits: u64,
-    /// Rows that were looked for on disk.
+    /// Row cache misses.
     pub cache_misses: u64,
     /// Bytes that compactions have yet to rewrite.
     pub pending_compaction_bytes: u64,
-    /// Compactions that run.
+    /// Number of running compactions.
     pub running_compactions: u64,
-    /// Times that writing to files was slowed down or stopped, for compactions or flushes to catch up.
+    /// Number of write stalls caused by lagging compactions or flushes.
     pub stalls: u64,
 }
 
-/// One level of files.
+/// One level of the LSM tree.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct LevelStats {
-    /// How many.
+    /// Number of files.
     pub files: u64,
-    /// Their bytes.
+    /// Total size in bytes.
     pub bytes: u64,
 }
 
-/// The log of a node: it has the entries after `purged_index`, up to `last_index`.
+/// A node's Raft log, which holds the entries after `purged_index` up to `last_index`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct LogStats {
-    /// Bytes of its files.
+    /// Size of the log files, in bytes.
     pub bytes: u64,
-    /// The last entry that was removed.
+    /// Index of the last purged entry.
     pub purged_index: u64,
-    /// The last one in the current snapshot.
+    /// Index of the last entry in the current snapshot.
     pub snapshot_index: u64,
-    /// The last one that is applied.
+    /// Index of the last applied entry.
     pub applied_index: u64,
-    /// The last one.
+    /// Index of the last entry.
     pub last_index: u64,
 }
 
-/// Which events are wanted.
+/// An event filter.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct Since {
-    /// Those from this time on; all that are kept if left out.
+    /// Return events from this Unix time on, in milliseconds. Defaults to all retained events.
     #[serde(default)]
     since_ms: u64,
 }
 
-/// The numbers of every member: counts, latency, hot and big keys, storage.
+/// Returns every member's statistics: counters, latency, hot and big keys, and storage.
 #[utoipa::path(get, path = "/v1/stats", responses(
     (status = 200, body = Stats),
     (status = 401, body = Refusal),
@@ -203,7 +205,7 @@ pub(super) async fn stats(
     Ok(Json(backend.stats(reader).await?))
 }
 
-/// What has happened to the cluster, the oldest first.
+/// Lists cluster events, oldest first.
 #[utoipa::path(get, path = "/v1/events", params(Since), responses(
     (status = 200, body = Vec<Event>),
     (status = 401, body = Refusal),

@@ -20,7 +20,11 @@ impl Server {
         let address = listener.local_addr().expect("it is bound");
         let backend = Arc::new(backend);
         let never = futures::future::pending();
-        tokio::spawn(serve(listener, None, backend.clone(), Router::new(), limits(token), never));
+        let mut limits = limits(token);
+        if backend.slow {
+            limits.request_timeout = Duration::from_millis(200);
+        }
+        tokio::spawn(serve(listener, None, backend.clone(), Router::new(), limits, never));
         Server { backend, address }
     }
 
@@ -123,10 +127,11 @@ async fn bad_input_is_refused_with_a_reason() {
 
 #[tokio::test]
 async fn requests_are_bounded() {
-    let server = Server::start(Fake { slow: true, ..Fake::default() }, "").await;
+    let server = Server::start(Fake::default(), "").await;
     let large = format!(r#"{{"resp": "{}"}}"#, "x".repeat(BODY_BYTES_MAX));
     let (status, answer) = server.ask("POST /v1/members", &large).await;
     assert_eq!((status, &answer["code"]), (400, &json!("bad_request")));
+    let server = Server::start(Fake { slow: true, ..Fake::default() }, "").await;
     let (status, answer) = server.ask("GET /v1/cluster", "").await;
     assert_eq!((status, &answer["code"]), (504, &json!("timeout")));
 }

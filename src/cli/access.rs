@@ -10,16 +10,16 @@ use talus_migrate::Endpoint;
 
 #[derive(Args)]
 pub struct Access {
-    /// File with the token (admin.token), if the nodes ask for one
+    /// File containing the admin token (admin.token), if the nodes require one
     #[arg(long, global = true, value_name = "FILE", env = "TALUS_TOKEN_FILE")]
     token_file: Option<PathBuf>,
-    /// File with the password of a user, instead of the token
+    /// File containing an ACL user's password, as an alternative to the token
     #[arg(long, global = true, value_name = "FILE", env = "TALUS_PASSWORD_FILE")]
     password_file: Option<PathBuf>,
-    /// Whose password that is
+    /// ACL user to authenticate as with --password-file
     #[arg(long, global = true, value_name = "NAME", env = "TALUS_USER", default_value = "default")]
     user: String,
-    /// File with the CA of the nodes' certificates, for https://
+    /// CA certificate file for verifying the nodes' certificates (https:// URLs)
     #[arg(long, global = true, value_name = "FILE", env = "TALUS_CA_CERT_FILE")]
     ca_cert_file: Option<PathBuf>,
 }

@@ -12,62 +12,61 @@ use ureq::http::Method;
 
 #[derive(Subcommand)]
 pub enum Change {
-    /// Announce a node that receives the log and does not vote. It comes with `serve --join`, and
-    /// takes the place that is kept for its address, under an id of its own; it votes after `promote`
+    /// Reserve an address for a learner, a member that replicates the log but does not vote. Start the node at
+    /// that address with `serve --join`; it gets its own ID, and votes after `promote`
     AddLearner {
         /// HOST:PORT for Redis clients
         #[arg(value_name = "HOST:PORT")]
         address: String,
-        /// HOST:PORT for other nodes, if not 10000 above
+        /// HOST:PORT for Raft traffic [default: the client port + 10000]
         #[arg(long, value_name = "HOST:PORT", default_value = "")]
         rpc: String,
-        /// HOST:PORT for HTTP, if it can be reached
+        /// HOST:PORT for HTTP, if it is reachable
         #[arg(long, value_name = "HOST:PORT", default_value = "")]
         http: String,
         #[command(flatten)]
         trial: Trial,
     },
-    /// Make a learner that has caught up a voter
+    /// Promote a learner that has caught up to voter
     Promote(Risky),
-    /// Make a voter a learner
+    /// Demote a voter to learner
     Demote(Risky),
-    /// Remove a member for good. Named by its id, it may be gone already; an address at which there is no
-    /// member is an error
+    /// Remove a member permanently. An ID that is already removed is accepted; an unknown address is an error
     Remove(Risky),
-    /// Let a learner take the place of a member
+    /// Replace a member with a learner
     Replace {
         #[command(flatten)]
         old: Risky,
-        /// The learner that comes
+        /// ID or HOST:PORT of the learner that replaces the member
         #[arg(value_name = "NEW_MEMBER")]
         new: String,
     },
-    /// Make another voter the leader
+    /// Transfer leadership to another voter
     Transfer {
-        /// Its id, or HOST:PORT; if left out, the best by priority and log
+        /// ID or HOST:PORT of the new leader [default: the best voter by priority and log position]
         member: Option<String>,
         #[command(flatten)]
         trial: Trial,
     },
-    /// Prepare a member for being stopped, and wait until that is safe. It does not lead and is not
-    /// ready until it starts again; its clients are still served
+    /// Prepare a member for shutdown and wait until it is safe to stop. Until it restarts, it does not lead and
+    /// reports not ready, but still serves its clients
     Drain(Risky),
-    /// Make a member that was drained ready again
+    /// Return a drained member to service
     Undrain(Target),
-    /// Have a member that has diverged drop its data and join again, under a new id
+    /// Make a diverged member discard its data and rejoin with a new ID
     Rebuild(Target),
 }
 
 #[derive(Args)]
 pub struct Trial {
-    /// Only say what this would do to the quorum, or why it would be refused
+    /// Show the effect on the quorum, or why the change would be refused, without making it
     #[arg(long)]
     dry_run: bool,
 }
 
 #[derive(Args)]
 pub struct Target {
-    /// The member: its id, or HOST:PORT
+    /// ID or HOST:PORT of the member
     member: String,
     #[command(flatten)]
     trial: Trial,
@@ -77,7 +76,7 @@ pub struct Target {
 pub struct Risky {
     #[command(flatten)]
     target: Target,
-    /// Even if it would be refused to protect the quorum; the answer says what is lost
+    /// Override the quorum safety checks; the output states the consequences
     #[arg(long)]
     force: bool,
 }

@@ -89,7 +89,7 @@ impl Client {
         &self,
         ask: impl Fn(&str) -> Result<Result<T, Failure>, ureq::Error>,
     ) -> Result<T, Failure> {
-        let mut failure = Failure::new("no --url to ask");
+        let mut failure = Failure::new("no node address given; set --url");
         for url in &self.urls {
             match ask(url) {
                 Ok(answer) => return answer,
@@ -150,7 +150,7 @@ impl Download {
 
     /// None at the end.
     pub fn next_piece(&self) -> io::Result<Option<Vec<u8>>> {
-        let silent = |_| io::Error::other("the node sends no more");
+        let silent = |_| io::Error::other("timed out waiting for data from the node");
         let piece = self.pieces.recv_timeout(self.silence_max).map_err(silent)??;
         Ok(Some(piece).filter(|piece| !piece.is_empty()))
     }
@@ -187,8 +187,8 @@ fn is_unreached(error: &ureq::Error) -> bool {
 fn unreachable(url: &str, error: &ureq::Error) -> Failure {
     Failure::new(format!("{url} does not answer: {error}"))
         .help(
-            "give --url the HTTP address of a running node, by default 15000 above its port for \
-             Redis clients; with tls.http it is https://, and needs --ca-cert-file",
+            "set --url to the HTTP address of a running node (by default, its client port + \
+             15000); with tls.http, use https:// and --ca-cert-file",
         )
         .not_asked()
 }
@@ -204,7 +204,7 @@ fn refusal(url: &str, status: u16, text: &str) -> Failure {
     match serde_json::from_str::<Refusal>(text) {
         // What the node advises is for those who speak HTTP themselves.
         Ok(refusal) if refusal.code == Code::Unauthorized => {
-            refusal.help("give --token-file, or --user and --password-file").into()
+            refusal.help("authenticate with --token-file, or --user and --password-file").into()
         }
         Ok(refusal) => refusal.into(),
         Err(_) => not_talus(url, status),
@@ -212,7 +212,7 @@ fn refusal(url: &str, status: u16, text: &str) -> Failure {
 }
 
 fn not_talus(url: &str, status: u16) -> Failure {
-    Failure::new(format!("{url} answers {status}, but not as a node of Talus does"))
-        .help("HTTP is served 15000 above the port for Redis clients by default")
+    Failure::new(format!("{url} returned HTTP {status}, but not a Talus API response"))
+        .help("check --url; the default HTTP port is the client port + 15000")
         .not_asked()
 }

@@ -24,7 +24,7 @@ use ureq::http::Method;
 // Whom to ask, and how.
 #[derive(Args)]
 pub struct Remote {
-    /// HTTP addresses of nodes; the first that can be reached is asked
+    /// HTTP addresses of nodes, separated by commas; the first reachable one is used
     #[arg(
         long,
         global = true,
@@ -36,7 +36,7 @@ pub struct Remote {
     url: Vec<String>,
     #[command(flatten)]
     access: Access,
-    /// Seconds to wait for an answer
+    /// Request timeout in seconds
     #[arg(long, global = true, value_name = "SECONDS", default_value_t = 70)]
     timeout: u64,
 }
@@ -64,7 +64,7 @@ impl Remote {
 pub struct Cluster {
     #[command(flatten)]
     remote: Remote,
-    /// How to print the answer
+    /// Output format
     #[arg(short, long, global = true, value_name = "FORMAT", default_value = "table")]
     output: Format,
     #[command(subcommand)]
@@ -79,34 +79,34 @@ enum Format {
 
 #[derive(Subcommand)]
 enum Verb {
-    /// Show the members (* is the node that answers); exits with 0 if the cluster is healthy, 1 if
-    /// it is degraded, 2 without a quorum, 3 if nobody could be asked
+    /// Show the members (* marks the responding node). Exit code: 0 healthy, 1 degraded, 2 no quorum, 3 request
+    /// failed
     Status {
-        /// Show it again every so many seconds
+        /// Refresh at this interval, in seconds
         #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "2")]
         watch: Option<u64>,
     },
-    /// Say in one line how the cluster is; exits as `status` does
+    /// Show cluster health in one line, with the same exit codes as `status`
     Health,
-    /// Say whether the node that is asked can serve clients; exits with 1 if not, with 3 if it does not answer
+    /// Check whether the node at --url can serve clients. Exit code: 0 ready, 1 not ready, 3 unreachable
     Ready,
     #[command(flatten)]
     Change(Change),
-    /// Show the shards: slots, leaders, replicas, sizes, load, and what is going on
+    /// Show each shard's slots, leader, replicas, size, load and current activity
     Shards,
     #[command(flatten)]
     Reshard(Reshard),
-    /// Take a snapshot on the node that is asked
+    /// Take a Raft snapshot on the node at --url
     Snapshot,
-    /// Compare the states of all replicas at one log index; exits with 1 if they differ
+    /// Compare the digests of all replicas at one log index; exits with 1 if they differ
     Digest,
-    /// The same, range of slots by range, and take replicas out of service that differ from a majority of the
-    /// voters; exits with 1 if any differ, with 2 if some could not be compared
+    /// Compare replicas one slot range at a time, and take any that differ from a majority of voters out of
+    /// service. Exits with 1 if any differ, or 2 if some could not be compared
     Verify,
-    /// When a majority of the voters is lost for good: let the node that is asked go on as a new cluster, with
-    /// its data. Says what that gives up
+    /// Recover from permanent quorum loss by bootstrapping a new cluster from the node at --url. Without
+    /// --unsafe, only shows what would be lost
     Recover {
-        /// Do it, although acknowledged writes may be lost
+        /// Perform the recovery, even though acknowledged writes may be lost
         #[arg(long = "unsafe")]
         is_confirmed: bool,
     },

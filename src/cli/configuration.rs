@@ -10,15 +10,15 @@ use talus_base::config::{Loaded, Sources};
 
 #[derive(Subcommand)]
 pub enum Configuration {
-    /// Say everything that is wrong with a file, or with the environment if there is none
+    /// Validate a configuration file, or the environment variables if no file is given
     Check {
-        /// The file
+        /// Configuration file
         #[arg(env = "TALUS_CONFIG")]
         file: Option<PathBuf>,
     },
     /// Print every setting that `talus serve` would use with the same options
     Show(Show),
-    /// Print a file with every setting, its default and what it is for
+    /// Print a configuration file with every setting, its default and its description
     Init,
 }
 
@@ -26,10 +26,10 @@ pub enum Configuration {
 pub struct Show {
     #[command(flatten)]
     settings: Settings,
-    /// Say where each value comes from
+    /// Show the source of each value
     #[arg(long)]
     origin: bool,
-    /// How to print it
+    /// Output format
     #[arg(short, long, value_name = "FORMAT", default_value = "toml")]
     output: Format,
 }

@@ -14,12 +14,12 @@ use talus_admin::failure::Failure;
 
 #[derive(Args)]
 pub struct Export {
-    /// The file that Redis loads, a line of JSON for each key, or requests for `redis-cli --pipe`
+    /// Output format: an RDB file, one line of JSON per key, or commands for `redis-cli --pipe`
     #[arg(value_parser = ["rdb", "json", "resp"])]
     format: String,
-    /// Where it goes; without one, to standard output
+    /// Output file [default: standard output]
     file: Option<PathBuf>,
-    /// Who is to load an RDB file; it matters only if fields of hashes have deadlines
+    /// Server that will load the RDB file; matters only if hash fields have TTLs
     #[arg(long, value_name = "NAME", value_parser = ["redis", "valkey"], default_value = "redis")]
     target: String,
     #[command(flatten)]
@@ -48,7 +48,7 @@ impl Export {
 
 fn save(download: Download, path: &Path) -> io::Result<u64> {
     if fs::metadata(path).is_ok_and(|there| !there.is_file()) {
-        return Err(io::Error::other("it is no plain file"));
+        return Err(io::Error::other("the destination is not a regular file"));
     }
     let part = path.with_added_extension("part");
     let mut file =

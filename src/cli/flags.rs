@@ -8,10 +8,10 @@ use talus_base::config::{Flag, Loaded, SETTINGS, Setting, Sources};
 /// Settings given as options, and the file with the others.
 #[derive(Args)]
 pub struct Settings {
-    /// File with settings: TOML, or `name value` lines if it ends in .conf
+    /// Configuration file: TOML, or Redis-style `name value` lines if its name ends in .conf
     #[arg(long, value_name = "FILE", env = "TALUS_CONFIG")]
     config: Option<PathBuf>,
-    /// Any setting, as section.key=value; may be repeated
+    /// Override any setting, as section.key=value; may be repeated
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<String>,
     #[command(flatten)]
@@ -24,7 +24,8 @@ impl Settings {
         let mut options = self.flags.0;
         for text in self.set {
             let (name, value) = text.split_once('=').ok_or_else(|| {
-                Failure::new(format!("--set {text}: no '='")).help("as in --set server.port=6379")
+                Failure::new(format!("--set {text}: expected KEY=VALUE"))
+                    .help("for example, --set server.port=6379")
             })?;
             let option = format!("--set {name}");
             options.push((name.trim().into(), value.trim().into(), option));

@@ -22,8 +22,8 @@ use talus_migrate::{
     about, aof,
 };
 
-pub const SOURCE_HELP: &str = "redis[s]://[[USER]:PASSWORD@]HOST[:PORT], perhaps with ?password-file=FILE, \
-     and for TLS with ca-cert-file, cert-file and key-file likewise";
+pub const SOURCE_HELP: &str = "Source server: redis[s]://[[USER]:PASSWORD@]HOST[:PORT]. Optional query parameters: \
+     password-file=FILE and, for TLS, ca-cert-file, cert-file and key-file";
 
 /// The exit code when all has arrived but what is named as left out.
 const INCOMPLETE: u8 = 2;
@@ -32,22 +32,23 @@ const INCOMPLETE: u8 = 2;
 pub struct Import {
     #[command(flatten)]
     remote: cluster::Remote,
-    /// Write no cluster, but an empty data directory, in which `talus serve` then founds one
+    /// Import into an empty data directory instead of a running cluster; `talus serve` then bootstraps a
+    /// cluster from it
     #[arg(long, global = true, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// Only read, and tell what would be imported
+    /// Report what would be imported without importing it
     #[arg(long, global = true)]
     dry_run: bool,
-    /// Only these databases
+    /// Import only these databases
     #[arg(long, global = true, value_name = "NUMBER", value_delimiter = ',')]
     db: Vec<u32>,
-    /// Only keys that match, as for KEYS
+    /// Import only keys that match this glob pattern, as in KEYS
     #[arg(long = "match", global = true, value_name = "PATTERN")]
     pattern: Option<String>,
-    /// What becomes of a key that the cluster has already
+    /// What to do with a key that already exists in the cluster
     #[arg(long, global = true, value_name = "POLICY", default_value = "keep")]
     on_conflict: OnConflict,
-    /// At most so much a second, such as 20mb; an element counts 128 bytes more than it has
+    /// Maximum import rate per second, such as 20mb; each element counts as its size plus 128 bytes
     #[arg(long, global = true, value_name = "SIZE", value_parser = size)]
     rate: Option<u64>,
     #[command(subcommand)]
@@ -56,30 +57,31 @@ pub struct Import {
 
 #[derive(Subcommand)]
 enum Source {
-    /// From a snapshot of Redis or Valkey
+    /// Import a Redis or Valkey RDB file
     Rdb {
         #[arg(value_name = "FILE")]
         file: PathBuf,
     },
-    /// From an append-only file, a manifest, or the directory that has one
+    /// Import an append-only file (AOF), an AOF manifest, or a directory containing one
     Aof {
         #[arg(value_name = "FILE")]
         file: PathBuf,
-        /// Count commands that do not exist here and leave them out, instead of failing at the first
+        /// Skip and count unsupported commands instead of failing at the first one
         #[arg(long)]
         skip_unknown_commands: bool,
-        /// Where it is replayed first, which takes as much room as its data [default: that for temporary files]
+        /// Directory in which the AOF is replayed first; needs disk space for the whole data set [default: the
+        /// system's temporary directory]
         #[arg(long, value_name = "DIR")]
         scratch_dir: Option<PathBuf>,
     },
-    /// From a running server, by SCAN: Pika, Kvrocks, a Redis that lets no replica follow
+    /// Import from a running server with SCAN: Pika, Kvrocks, or a Redis that does not allow replication
     Scan {
         #[arg(value_name = "URL", help = SOURCE_HELP)]
         source: String,
-        /// So many connections to each side
+        /// Number of connections to the source, and to the destination
         #[arg(long, value_name = "COUNT", default_value_t = 4, value_parser = clap::value_parser!(u8).range(1..=64))]
         parallel: u8,
-        /// Note here how far it has come, and go on from there if the file exists; it is removed at the end
+        /// Save progress to this file, and resume from it if it exists; it is deleted on completion
         #[arg(long, value_name = "FILE")]
         resume: Option<PathBuf>,
     },
@@ -105,7 +107,7 @@ impl Import {
         if matches!(self.source, Source::Scan { resume: Some(_), .. })
             && (self.dry_run || self.data_dir.is_some())
         {
-            return Err(Failure::new("--resume goes with neither --dry-run nor --data-dir"));
+            return Err(Failure::new("--resume cannot be combined with --dry-run or --data-dir"));
         }
         let selection = Selection { databases: self.db.clone(), pattern: self.pattern.clone() };
         let run =
@@ -156,7 +158,10 @@ impl Destination {
         let (Self::Seed(store, seed), Some(dir)) = (self, dir) else { return Ok(String::new()) };
         store.close()?;
         seed.finish().map_err(data_failure)?;
-        Ok(format!("`talus serve --data-dir {}` founds a cluster with them\n", dir.display()))
+        Ok(format!(
+            "run `talus serve --data-dir {}` to bootstrap a cluster from this data\n",
+            dir.display()
+        ))
     }
 }
 
@@ -223,7 +228,9 @@ fn read_rdb(
         BufReader::with_capacity(1 << 20, bar(doing, file.metadata()?.len()).wrap_read(file));
     rdb::read_file(&mut input, STRING_BYTES_MAX, &mut |record| import.put(record))?;
     if matches!(input.fill_buf()?, [b'*' | b'#', ..]) {
-        return Err(io::Error::other("commands follow the snapshot: it is for `talus import aof`"));
+        return Err(io::Error::other(
+            "the file is an AOF with an RDB preamble; use `talus import aof`",
+        ));
     }
     import.flush()
 }
@@ -241,7 +248,11 @@ impl Resume<'_> {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             read => serde_json::from_slice(&read?)?,
         };
-        let other = || io::Error::other(format!("it is of another scan ({scan}): remove it"));
+        let other = || {
+            io::Error::other(format!(
+                "this --resume file belongs to another scan ({scan}); delete it to start over"
+            ))
+        };
         (scan == self.scan).then_some(place).ok_or_else(other)
     }
 
@@ -271,10 +282,14 @@ impl Drop for Scratch {
 
 fn text(report: &Report, is_dry_run: bool) -> String {
     let Report { keys, libraries, expired, conflicts, left_out } = report;
-    let verb = if is_dry_run { "would be imported" } else { "were read" };
+    let verb = match (is_dry_run, conflicts.count) {
+        (true, _) => "would be imported",
+        (false, 0) => "were imported",
+        (false, _) => "were imported or already existed",
+    };
     let counts =
         format!("{keys} keys and {libraries} libraries {verb}; {expired} keys had expired\n");
-    counts + &conflicts.lines("there already, and kept as they were") + &left_out.lines("left out")
+    counts + &conflicts.lines("already existed and were kept") + &left_out.lines("left out")
 }
 
 pub fn endpoint(url: &str) -> Result<Endpoint, Failure> {

@@ -26,42 +26,42 @@ pub struct Migrate {
 
 #[derive(Subcommand)]
 enum Verb {
-    /// Have an empty cluster follow a source as its replica. It refuses writes until the cut-over
+    /// Start replicating from a source into an empty cluster, which refuses writes until the cutover
     Start {
         #[arg(value_name = "URL", help = super::import::SOURCE_HELP)]
         source: String,
-        /// Count commands that do not exist here and leave them out, instead of stopping at the first
+        /// Skip and count unsupported commands instead of stopping at the first one
         #[arg(long)]
         skip_unknown_commands: bool,
     },
-    /// Show how far it is; exits with 1 if it does not go on
+    /// Show migration progress; exits with 1 if a problem blocks the migration
     Status {
-        /// As JSON
+        /// Print JSON
         #[arg(long)]
         json: bool,
-        /// First wait until the copy is whole, or there is a problem
+        /// Wait until the initial copy is complete or a problem occurs
         #[arg(long)]
         wait: bool,
     },
-    /// Have the source refuse writes, wait for its last one, and take writes here
+    /// Block writes on the source, wait for its last write to replicate, then accept writes on this cluster
     Cutover {
-        /// Leave the source as it is: nobody writes to it any more
+        /// Do not reconfigure the source; use this if all clients have stopped writing to it
         #[arg(long)]
         source_stopped: bool,
-        /// Go on without the source; what has not arrived is lost
+        /// Cut over without the source; writes that have not been replicated are lost
         #[arg(long, conflicts_with = "source_stopped")]
         source_gone: bool,
     },
-    /// Follow no longer, and delete all that has come
+    /// Stop the migration and delete all migrated data from this cluster
     Abort,
     /// Compare the keys of a server with those of the cluster, or of another server; exits with 1 if they differ
     Verify {
         #[arg(value_name = "URL", help = super::import::SOURCE_HELP)]
         source: String,
-        /// The other server, in the same form; the cluster at --url if left out
+        /// Server to compare with, in the same URL format [default: the cluster at --url]
         #[arg(value_name = "URL")]
         target: Option<String>,
-        /// Only so many keys of each database of each side
+        /// Compare only this many keys per database on each side
         #[arg(long, value_name = "COUNT", value_parser = RangedU64ValueParser::<usize>::new().range(1..))]
         sample: Option<usize>,
     },
@@ -128,26 +128,28 @@ impl Migrate {
 }
 
 fn text(status: &Status) -> String {
-    let Some(source) = &status.source else { return "no migration runs\n".into() };
+    let Some(source) = &status.source else { return "no migration is running\n".into() };
     let known = |number: Option<u64>| number.map_or("?".into(), |number| number.to_string());
-    let (offset, lag, left) =
-        (known(status.offset), known(status.lag_bytes), known(status.seconds_left));
+    let (offset, lag) = (known(status.offset), known(status.lag_bytes));
+    let left = status.seconds_left.map(|seconds| format!(", {seconds} s left")).unwrap_or_default();
     let (copied, all) = (status.keys_copied, known(status.keys_at_source));
     let mut lines = match status.phase {
-        Phase::Copying => format!("copying {source}: {copied} of {all} keys, {left} s left\n"),
+        Phase::Copying => format!("copying {source}: {copied} of {all} keys{left}\n"),
         Phase::Following => {
-            format!("following {source} at offset {offset}: lag {lag} bytes, {left} s left\n")
+            format!("following {source} at offset {offset}: lag {lag} bytes{left}\n")
         }
         Phase::Stopped | Phase::None => format!("stopped following {source} at offset {offset}\n"),
     };
     if status.copies > 1 {
         let advice = "raise repl-backlog-size and client-output-buffer-limit at the source";
-        lines +=
-            &format!("the copy was begun {} times; if that goes on, {advice}\n", status.copies);
+        lines += &format!(
+            "the full copy has started {} times; if it keeps restarting, {advice}\n",
+            status.copies
+        );
     }
     if status.is_source_stopped {
-        lines +=
-            "the source refuses writes, since a cut-over has begun: cut over again, or abort\n";
+        lines += "the source refuses writes because a cutover has started; run `talus migrate \
+             cutover` again, or `talus migrate abort`\n";
     }
     lines.extend(status.problem.iter().map(|problem| format!("problem: {problem}\n")));
     lines + &status.left_out.lines("left out")

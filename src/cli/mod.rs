@@ -55,46 +55,46 @@ enum Verb {
     Serve(serve::Serve),
     /// Run a cluster on this machine, with temporary data
     Playground(playground::Playground),
-    /// Look at a cluster and change it
+    /// Inspect and manage a cluster
     Cluster(cluster::Cluster),
     /// Take, schedule, list, verify and restore backups
     #[command(subcommand)]
     Backup(backup::Backup),
-    /// Show how busy the members of a cluster are, until interrupted
+    /// Show live load and hot keys for all members of a cluster
     Top(top::Top),
-    /// Check this machine for the node that `serve` would run with the same options, and its cluster if it runs;
-    /// exits with 1 after warnings, 2 after failures
+    /// Check this machine and the configuration that `serve` would use with the same options, and the cluster
+    /// if the node is running. Exits with 1 on warnings, or 2 on failures
     Doctor(doctor::Doctor),
-    /// Bring keys in from a file of Redis or from another server; exits with 2 if some were left out
+    /// Import keys from an RDB file, an AOF or a running server; exits with 2 if some were skipped
     Import(import::Import),
-    /// Move here from a Redis or a Valkey that goes on serving meanwhile
+    /// Migrate from a live Redis or Valkey server
     Migrate(migrate::Migrate),
-    /// Write all data at one log index as RDB, JSON or requests
+    /// Export a snapshot of all data as RDB, JSON or Redis commands
     Export(export::Export),
     /// Check and show settings
     #[command(subcommand)]
     Config(configuration::Configuration),
-    /// Make certificates
+    /// Generate TLS certificates
     #[command(subcommand)]
     Tls(tls::Tls),
-    /// Print what a shell needs to complete these commands
+    /// Print a shell completion script
     Completions {
-        /// The shell
+        /// Shell to generate the script for
         shell: clap_complete::Shell,
     },
-    /// Write a manual page for each of these commands
+    /// Generate a man page for each command
     Man {
-        /// The directory, which must exist
+        /// Output directory, which must exist
         dir: PathBuf,
     },
-    /// Leave the cluster if this pod of Kubernetes is stopped because its StatefulSet shrinks
+    /// Kubernetes preStop hook: remove this node from the cluster if its StatefulSet is scaling down
     #[command(hide = true)]
     PreStop(pod::PreStop),
-    /// Write the documentation to a directory, as HTML; every node serves it at /docs/, too
+    /// Write the documentation to a directory as HTML; every node also serves it at /docs/
     Docs(docs::Docs),
     /// Print the version
     Version {
-        /// As JSON
+        /// Print JSON
         #[arg(long)]
         json: bool,
     },

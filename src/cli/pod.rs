@@ -24,13 +24,13 @@ const TRIES_MAX: u32 = 30;
 
 #[derive(Args)]
 pub struct PreStop {
-    /// This pod: that of its StatefulSet, and its number
+    /// Name of this pod, as STATEFULSET-ORDINAL
     #[arg(long, value_name = "NAME", env = "POD_NAME")]
     pod: String,
-    /// Of Kubernetes's API
+    /// Host of the Kubernetes API server
     #[arg(long, value_name = "HOST", env = "KUBERNETES_SERVICE_HOST")]
     api_host: String,
-    /// Of the same
+    /// Port of the Kubernetes API server
     #[arg(long, value_name = "PORT", env = "KUBERNETES_SERVICE_PORT")]
     api_port: u16,
     #[command(flatten)]
@@ -40,7 +40,8 @@ pub struct PreStop {
 impl PreStop {
     pub fn run(self) -> Result<(), Failure> {
         let named = self.pod.rsplit_once('-').and_then(|(set, at)| Some((set, at.parse().ok()?)));
-        let (set, number) = named.ok_or_else(|| Failure::new("the pod is of no StatefulSet"))?;
+        let (set, number) = named
+            .ok_or_else(|| Failure::new("--pod must name a StatefulSet pod, such as talus-0"))?;
         if (1..=number).contains(&self.wanted(set)?) {
             say(leave(&self.remote.client()?)?.message + "\n");
         }
@@ -56,7 +57,9 @@ impl PreStop {
         let namespace = read("namespace")?;
         let path = format!("/apis/apps/v1/namespaces/{namespace}/statefulsets/{set}/scale");
         let scale: Value = api.ask(Method::GET, &path, None).map_err(|_| {
-            Failure::new(format!("Kubernetes does not tell {path}, so this pod stays a member"))
+            Failure::new(format!(
+                "cannot read {path} from the Kubernetes API, so this pod stays a member"
+            ))
         })?;
         // Zero is left out.
         Ok(scale["spec"]["replicas"].as_u64().unwrap_or(0))

@@ -13,14 +13,14 @@ use talus_base::config::Live;
 pub struct Serve {
     #[command(flatten)]
     settings: Settings,
-    /// Only say whether the settings are right
+    /// Validate the configuration and exit
     #[arg(long)]
     check_only: bool,
-    /// Go on in a copy of this node's data directory. Only if the original will never run again, and
-    /// the copy was made after it last ran: whatever it has promised later would be lost
+    /// Start from a copy of this node's data directory. This is safe only if the original will never run again
+    /// and the copy was made after it last ran; otherwise, later votes and acknowledged writes are lost
     #[arg(long)]
     original_is_gone: bool,
-    /// Stop when standard input is closed: whoever started this node is gone
+    /// Stop when standard input is closed, as happens when the parent process exits
     #[arg(long, hide = true)]
     until_stdin_closes: bool,
 }

@@ -14,24 +14,26 @@ use talus_admin::shards::{Move, ShardView, ShardsView};
 
 /// Between two looks at what is waited for.
 const PAUSE: Duration = Duration::from_millis(250);
-const AWAY: &str = "moves wait for a node that is away or drained: start, undrain or remove it";
-const NO_ROOM: &str = "replicas would move, but no disk has the room";
+const AWAY: &str =
+    "moves are waiting for an unreachable or drained node; start, undrain or remove it";
+const NO_ROOM: &str = "replicas cannot move: no target node has enough disk space";
 
 #[derive(Subcommand)]
 pub enum Reshard {
-    /// Split shards in place. They never merge, and from then on a transaction or a script has to stay within one
+    /// Split shards in place. This cannot be undone, and each transaction or script must then use keys of a
+    /// single shard
     Split {
         #[command(flatten)]
         place: Place,
         #[command(flatten)]
         patience: Patience,
     },
-    /// Show the moves after which all nodes have about as much; with --start, make them, one at a time
+    /// Show the replica moves that would balance the nodes; with --start, run them one at a time
     Balance {
-        /// Make them
+        /// Start balancing
         #[arg(long)]
         start: bool,
-        /// Begin no more of them
+        /// Pause balancing after the current move
         #[arg(long, conflicts_with = "start")]
         pause: bool,
         #[command(flatten)]
@@ -39,35 +41,35 @@ pub enum Reshard {
     },
     /// Move one replica of a shard to another node
     Move {
-        /// The first slot of the shard
+        /// First slot of the shard
         slot: u16,
-        /// The node that gives it up
+        /// Source node
         #[arg(long, value_name = "ID")]
         from: u64,
-        /// The node that gets it
+        /// Target node
         #[arg(long, value_name = "ID")]
         to: u64,
         #[command(flatten)]
         patience: Patience,
     },
-    /// Give up the move that is under way, and pause a balance
+    /// Cancel the current move and pause balancing
     CancelMove,
 }
 
 #[derive(Args)]
 #[group(required = true, multiple = false)]
 pub struct Place {
-    /// So that there are so many; the widest are split first
+    /// Target number of shards. Shards with the most slots are split first
     #[arg(long, value_name = "COUNT")]
     shards: Option<usize>,
-    /// So that one begins at this slot
+    /// First slot of the new shard
     #[arg(long, value_name = "SLOT")]
     at: Option<u16>,
 }
 
 #[derive(Args)]
 pub struct Patience {
-    /// Return at once. The cluster goes on with it either way
+    /// Return without waiting; the operation continues in the background
     #[arg(long)]
     no_wait: bool,
 }
@@ -120,8 +122,10 @@ impl Reshard {
             Self::Balance { start, .. } => !(*start && view.lacks_room),
             Self::CancelMove => true,
         };
-        let failure = Failure::new("the cluster has given this up, or has undone it");
-        is_done.then_some(()).ok_or(failure.help("ask again: it says if something is in the way"))
+        let failure = Failure::new("the operation was cancelled or reverted before it completed");
+        is_done
+            .then_some(())
+            .ok_or(failure.help("run the command again to retry, or to see what blocks it"))
     }
 }
 
@@ -205,10 +209,13 @@ pub fn moves(view: &ShardsView) -> String {
         return format!("{AWAY}\n");
     }
     if view.moves.is_empty() {
-        return "the nodes have about as much; nothing would move\n".into();
+        return "the nodes are balanced; nothing would move\n".into();
     }
     let lines: String = view.moves.iter().map(|it| describe(view, it) + "\n").collect();
-    format!("{lines}moves: {}; `talus cluster balance --start` makes them\n", view.moves.len())
+    format!(
+        "{lines}moves: {}; run `talus cluster balance --start` to start them\n",
+        view.moves.len()
+    )
 }
 
 fn describe(view: &ShardsView, it: &Move) -> String {

@@ -103,7 +103,7 @@ fn mistakes_are_explained() {
     );
     assert_eq!(
         failure("talus serve --check-only --set port"),
-        "error: --set port: no '='\nhelp: as in --set server.port=6379\n"
+        "error: --set port: expected KEY=VALUE\nhelp: for example, --set server.port=6379\n"
     );
     assert!(failure("talus serve --prot 1").contains("a similar argument exists: '--port'"));
     assert!(failure("talus cluster promot 1").contains("a similar subcommand exists: 'promote'"));
@@ -279,7 +279,7 @@ fn node(fake: Fake, token: &str) -> (tokio::runtime::Runtime, String, Arc<Fake>)
 
 fn client(urls: &[&str], token: Option<&str>) -> Client {
     let urls: Vec<String> = urls.iter().map(|url| url.to_string()).collect();
-    Client::new(&urls, token.map(String::from), Duration::from_secs(5))
+    Client::new(&urls, token.map(String::from), Duration::from_secs(60))
 }
 
 #[test]

@@ -12,20 +12,20 @@ use talus_base::tls::{Authority, Holder, Issued};
 
 #[derive(Subcommand)]
 pub enum Tls {
-    /// Make a private CA, a certificate for clients, and a certificate and settings for each host.
-    /// What is there is kept: run it again for a new host, or after deleting a .crt that expires
+    /// Generate a private CA, a client certificate, and a certificate and configuration file for each host.
+    /// Existing files are kept: run it again to add a host, or after deleting an expiring .crt file to renew it
     Init(Init),
 }
 
 #[derive(Args)]
 pub struct Init {
-    /// Names or IP addresses under which clients reach the nodes
+    /// Host names or IP addresses that clients use to reach the nodes
     #[arg(value_name = "NAME", required = true, value_parser = host)]
     hosts: Vec<String>,
-    /// Where the files go; the settings name them by this path
+    /// Output directory; the generated configuration refers to the files by this path
     #[arg(long, value_name = "DIR", default_value = "tls")]
     dir: PathBuf,
-    /// For how many days the certificates of hosts and clients are valid
+    /// Validity of host and client certificates, in days
     #[arg(long, value_name = "COUNT", default_value_t = 730, value_parser = value_parser!(u32).range(..=7300))]
     days: u32,
 }
@@ -39,9 +39,11 @@ const PRIVATE: u32 = 0o600;
 
 fn host(text: &str) -> Result<String, &'static str> {
     match host_and_port(text, 0) {
-        Some((host, _)) if [AUTHORITY, CLIENT].contains(&host.as_str()) => Err("it is reserved"),
+        Some((host, _)) if [AUTHORITY, CLIENT].contains(&host.as_str()) => {
+            Err("the names `ca` and `client` are reserved")
+        }
         Some((host, 0)) => Ok(host),
-        _ => Err("it is no name or IP address without a port"),
+        _ => Err("expected a host name or IP address without a port"),
     }
 }
 
@@ -66,7 +68,7 @@ impl Init {
         }
         let dir = self.dir.display();
         say(format!(
-            "each host needs ca.crt and its own three files; ca.key belongs on none of them\n\
+            "each host needs ca.crt and its own .crt, .key and .toml; do not copy ca.key to any host\n\
              serve: talus serve --config {dir}/NAME.toml --port 0 --tls-port 6379\n\
              try:   redis-cli --tls --cacert {dir}/ca.crt --cert {dir}/client.crt --key {dir}/client.key\n"
         ));
@@ -76,8 +78,11 @@ impl Init {
     fn authority(&self) -> Result<Authority, Failure> {
         let (key, certificate) = (self.path(AUTHORITY, "key"), self.path(AUTHORITY, "crt"));
         if key.exists() != certificate.exists() {
-            return Err(Failure::new(format!("{}: only half of a CA is here", self.dir.display()))
-                .help("bring ca.key and ca.crt together, or choose another --dir"));
+            return Err(Failure::new(format!(
+                "{}: the CA's key or certificate is missing",
+                self.dir.display()
+            ))
+            .help("put both ca.key and ca.crt in this directory, or choose another --dir"));
         }
         self.provide(AUTHORITY, Authority::generate)?;
         Authority::open(&fs::read_to_string(&key).map_err(failure(&key))?).map_err(failure(&key))

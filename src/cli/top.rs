@@ -39,10 +39,10 @@ const HOT_KEYS_MAX: usize = 10;
 pub struct Top {
     #[command(flatten)]
     remote: Remote,
-    /// Seconds between two looks
+    /// Refresh interval in seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 1)]
     interval: u64,
-    /// End after so many looks
+    /// Exit after this many refreshes
     #[arg(long, value_name = "COUNT")]
     count: Option<u64>,
 }
@@ -98,7 +98,7 @@ fn hot_keys(stats: &BTreeMap<u64, NodeStats>) -> String {
     for node in stats.values() {
         for (column, keys) in [&node.hot_reads, &node.hot_writes].into_iter().enumerate() {
             for HotKey { db, key, per_second } in keys {
-                let key = key.as_deref().unwrap_or("(names are for who may read all keys)");
+                let key = key.as_deref().unwrap_or("(hidden: requires read access to all keys)");
                 rates.entry((db, key)).or_default()[column] += *per_second as u64;
             }
         }

@@ -33,7 +33,7 @@ impl Verified {
                 Ok(view) => verified.add(&format!("slots {first} to {last}"), view),
                 // The node that is asked, or the leader, may be the one that was just taken out.
                 Err(_) if !verified.diverged.is_empty() => {
-                    verified.differences.push(format!("slots from {first} on are not compared"));
+                    verified.differences.push(format!("slots {first} and above were not compared"));
                     break;
                 }
                 Err(failure) => return Err(failure),

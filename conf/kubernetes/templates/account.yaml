@@ -1,4 +1,4 @@
-# All that a pod may ask Kubernetes: how many pods are wanted, for `talus pre-stop`.
+# A pod's only API permission is to read the desired replica count, which `talus pre-stop` needs.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

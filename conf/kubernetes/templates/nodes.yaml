@@ -1,7 +1,7 @@
 {{- $name := .Release.Name }}
 {{- $secret := .Values.secret | default $name }}
 {{- if gt (int .Values.replicas) 7 }}{{ fail "a cluster has at most 7 voters" }}{{ end -}}
-# Apart from the pods' template, so that another number of pods restarts none.
+# Kept outside the pod template so that scaling does not restart existing pods.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -18,7 +18,7 @@ metadata:
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ $name }}-nodes
-  # No pod is ready without a majority, so none may wait for another to start. Updates still go one by one.
+  # Readiness needs a quorum, so pods must start in parallel. Updates still roll one pod at a time.
   podManagementPolicy: Parallel
   minReadySeconds: 10
   selector:
@@ -64,7 +64,7 @@ spec:
           env:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: TALUS_SERVER__PASSWORD, valueFrom: {secretKeyRef: {name: {{ $secret }}, key: password}}}
-            # For the commands that run beside the node, if it has a token.
+            # Authenticates CLI commands run in the container when admin.token is set.
             - {name: TALUS_PASSWORD_FILE, value: /etc/talus/password}
             {{- range .Values.env }}
             - {{ toJson . }}
@@ -73,12 +73,12 @@ spec:
             - {name: redis, containerPort: 6379}
             - {name: nodes, containerPort: 16379}
             - {name: http, containerPort: 21379}
-          # HTTP is served once the node has joined and read its log, which may take an hour.
+          # HTTP starts after the node has joined and replayed its log. Allow up to an hour.
           startupProbe:
             httpGet: {path: /health/live, port: http}
             periodSeconds: 2
             failureThreshold: 1800
-          # No restart mends a lost quorum, so that is for readiness alone.
+          # A restart cannot fix a lost quorum, so only the readiness probe checks the quorum.
           livenessProbe:
             httpGet: {path: /health/live, port: http}
             timeoutSeconds: 5
@@ -100,7 +100,7 @@ spec:
             - {name: secret, mountPath: /etc/talus, readOnly: true}
       volumes:
         - {name: secret, secret: {secretName: {{ $secret }}, defaultMode: 0440}}
-  # They outlast their pods, and the release.
+  # Volumes are retained when pods or the release are deleted.
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:

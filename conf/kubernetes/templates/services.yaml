@@ -1,4 +1,4 @@
-# For clients: any node that is ready serves any of them.
+# The client Service. Any ready node can serve any request.
 apiVersion: v1
 kind: Service
 metadata:
@@ -10,7 +10,7 @@ spec:
     - {name: redis, port: 6379}
     - {name: http, port: 21379}
 ---
-# Gives each pod its name. Nodes must find each other to become ready.
+# The headless Service gives each pod a DNS name, which nodes need before they can become ready.
 apiVersion: v1
 kind: Service
 metadata:

@@ -31,8 +31,8 @@ export async function ask(method, path, body, headers = {}) {
   } catch {
     throw {
       code: "away",
-      message: "this node does not answer",
-      help: method !== "GET" && "what was asked for may have happened",
+      message: "this node is unreachable",
+      help: method !== "GET" && "the request may still have taken effect",
     };
   }
   const skew = Date.parse(response.headers.get("Date")) - Date.now();

@@ -30,7 +30,7 @@ import { button, form, icon, note, problem, select, when } from "./widgets.js";
 const CHAPTERS = {
   Cluster: { overview, topology, members, shards, performance },
   Data: { keys, hot, slowlog, clients, shell },
-  Upkeep: { storage, backups, migration, settings, users, audit },
+  Operations: { storage, backups, migration, settings, users, audit },
 };
 const PAGES = new Map(Object.values(CHAPTERS).flatMap(Object.entries));
 const BOOK = "M4 19V5a2 2 0 0 1 2-2h14v14H6a2 2 0 0 0 0 4h14M9 7h7";
@@ -48,7 +48,7 @@ function frame(page) {
   void stats.value;
   return h(
     "div.frame",
-    h("aside", button("Skip to the page", focusHeading, { class: "skip" }), brand(), navigation(page), account()),
+    h("aside", button("Skip to content", focusHeading, { class: "skip" }), brand(), navigation(page), account()),
     h(
       "main",
       h("header.top", h("h1", { tabindex: -1 }, page.title), health(view), changesSwitch()),
@@ -95,7 +95,7 @@ function setTheme(theme) {
 /** A screen reader says it whenever it changes. */
 function health(view) {
   const [tone, text] = cluster.error
-    ? ["bad", "No news from this node"]
+    ? ["bad", "No status from this node"]
     : view
       ? [toneOf(view.health), sentence(view)]
       : [];
@@ -112,11 +112,11 @@ function absence(view) {
     h(
       "strong",
       cluster.error.code === "away"
-        ? `Node ${view.node}, which serves this console, does not answer`
+        ? `Node ${view.node}, which serves this console, is unreachable`
         : capital(cluster.error.message),
     ),
-    h("span", `This is the state of ${clock(cluster.time)}. The console goes on by itself when the node is back.`),
-    others.length > 0 && h("span.links", "Meanwhile, open it at ", others.map(link)),
+    h("span", `Showing the state at ${clock(cluster.time)}. The console reconnects automatically.`),
+    others.length > 0 && h("span.links", "You can also open it on ", others.map(link)),
   );
 }
 
@@ -136,10 +136,10 @@ function loginForm() {
         "Password",
         h("input", { name: "secret", type: "password", autocomplete: "current-password", required: true }),
       ),
-      note("A user of ACL who may run INFO. Or no user, and admin.token as the password."),
+      note("Use an ACL user with permission to run INFO, or leave User empty and enter admin.token as the password."),
       login.error && problem({ message: login.error.message }),
       h("button.primary", "Sign in"),
-      mayGoOn && button("Go on without", signOut),
+      mayGoOn && button("Continue without signing in", signOut),
     ),
   );
 }

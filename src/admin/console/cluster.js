@@ -37,10 +37,10 @@ export function toneOf(state) {
 /** How the cluster is, in one sentence. */
 export function sentence({ health, quorum, members }) {
   if (quorum.reachable < quorum.needed)
-    return `No quorum: ${quorum.reachable} of ${quorum.voters} voters there, ${quorum.needed} needed`;
-  if (health === "no_quorum") return "No leader: an election is under way";
+    return `No quorum: ${quorum.reachable} of ${quorum.voters} voters reachable, ${quorum.needed} needed`;
+  if (health === "no_quorum") return "No leader: election in progress";
   const healthy = members.filter((it) => it.state === "healthy").length;
-  const all = members.length === 1 ? "The one node is" : `All ${members.length} nodes`;
+  const all = members.length === 1 ? "The only node is" : `All ${members.length} nodes`;
   const some = health === "healthy" ? all : `${healthy} of ${plural(members.length, "node")}`;
   return `${some} healthy; can lose ${quorum.spare || "none"}`;
 }

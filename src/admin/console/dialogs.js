@@ -99,7 +99,7 @@ function view(dialog) {
     text && note(text),
     fields.map((it) => field(dialog, it)),
     h("div", { "aria-live": "polite" }, outlook && when(outlook, (paint) => paint())),
-    h("div", h("h3", "The same in a terminal"), terminal(cli(values))),
+    h("div", h("h3", "Equivalent command"), terminal(cli(values))),
     word && h("label", `Type “${word}” to confirm`, h("input", { oninput, autocomplete: "off" })),
     error && problem(error),
     h(

@@ -50,7 +50,7 @@ export function table(label, columns, rows, nothing, rowsMax = ROWS_MAX) {
       columns.map(([, cell, kind]) => h("td", { class: kind }, cell(row))),
     ),
   );
-  const rest = rows.length > rowsMax && note(`The first ${rowsMax} of ${count(rows.length)}.`);
+  const rest = rows.length > rowsMax && note(`Showing the first ${rowsMax} of ${count(rows.length)}.`);
   return h(
     "div.table",
     { tabindex: 0, role: "group", "aria-label": label },
@@ -118,5 +118,5 @@ const EVENT_TONES = {
 export function feed(events, time = (event) => h("time", clock(event.time_ms))) {
   const item = (event) =>
     h("li", time(event), h("span.dot", { class: EVENT_TONES[event.kind] }), h("span", capital(event.text)));
-  return events.length ? h("ol.feed", [...events].reverse().map(item)) : empty("Nothing has happened yet.");
+  return events.length ? h("ol.feed", [...events].reverse().map(item)) : empty("No events yet.");
 }

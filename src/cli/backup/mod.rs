@@ -25,18 +25,18 @@ const SILENCES_MAX: u32 = 10;
 
 #[derive(Subcommand)]
 pub enum Backup {
-    /// Have a member take a backup to the nodes' --backup-location and verify it, and wait for that
+    /// Back up the cluster to the nodes' --backup-location and wait until the backup is verified
     Create {
         #[command(flatten)]
         remote: Remote,
     },
-    /// Set or show how often backups are taken
+    /// Set or show the backup schedule
     Schedule(Schedule),
-    /// Show the backups at a location, and to which log indexes it can be restored
+    /// List the backups at a location and the log indexes that can be restored
     List(stored::List),
-    /// Restore into a temporary directory, and compare the digest of the backup with that of the original
+    /// Verify a backup by restoring it into a temporary directory and checking its digest
     Verify(stored::Verify),
-    /// Restore into an empty data directory, in which `talus serve` then founds a new cluster
+    /// Restore a backup into an empty data directory, from which `talus serve` bootstraps a new cluster
     Restore(stored::Restore),
 }
 
@@ -44,10 +44,10 @@ pub enum Backup {
 pub struct Schedule {
     #[command(flatten)]
     remote: Remote,
-    /// Time from one backup to the next, as in 6h or 1day
+    /// Interval between backups, such as 6h or 1day
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     every: Option<NonZeroU64>,
-    /// Take no more backups by schedule
+    /// Disable scheduled backups
     #[arg(long, conflicts_with = "every")]
     off: bool,
 }
@@ -83,7 +83,7 @@ fn create(client: &Client) -> Result<(), Failure> {
     let mut job: Job = client.ask(Method::POST, "/v1/backup/jobs", None)?;
     let bar = progress::bar("", 0);
     while job.is_running() {
-        let doing = if job.phase == Phase::Writing { "writes" } else { "verifies" };
+        let doing = if job.phase == Phase::Writing { "is writing" } else { "is verifying" };
         bar.set_message(format!("node {} {doing}", job.node));
         show(&bar, (job.bytes_done, job.bytes_total));
         job = follow(client, &job)?;
@@ -107,8 +107,8 @@ fn follow(client: &Client, job: &Job) -> Result<Job, Failure> {
             return Ok(job);
         }
     }
-    let text = format!("node {} no longer tells of this backup", job.node);
-    Err(Failure::new(text).help("`talus backup list` shows whether it was finished"))
+    let text = format!("node {} stopped reporting the progress of this backup", job.node);
+    Err(Failure::new(text).help("run `talus backup list` to see whether it completed"))
 }
 
 fn show(bar: &ProgressBar, (done, total): (u64, u64)) {
@@ -129,5 +129,5 @@ fn block_on(work: impl Future<Output = Result<(), Failure>>) -> Result<(), Failu
 
 fn seconds(text: &str) -> Result<NonZeroU64, String> {
     let time = humantime::parse_duration(text).map_err(|error| error.to_string())?;
-    NonZeroU64::new(time.as_secs()).ok_or_else(|| "at least a second".into())
+    NonZeroU64::new(time.as_secs()).ok_or_else(|| "the interval must be at least 1 second".into())
 }

@@ -22,13 +22,13 @@ use talus_base::identity::Seed;
 // Where backups lie.
 #[derive(Args)]
 struct Source {
-    /// A directory, or s3://BUCKET/PATH, gs://… or az://…
+    /// Backup location: a directory, s3://BUCKET/PATH, gs://… or az://…
     #[arg(env = "TALUS_BACKUP__LOCATION")]
     location: String,
-    /// File with the key, if the backups are encrypted
+    /// File containing the encryption key, if the backups are encrypted
     #[arg(long, value_name = "FILE", env = "TALUS_BACKUP__KEY_FILE")]
     key_file: Option<PathBuf>,
-    /// The id of the cluster, or its beginning, if several have backups there
+    /// Cluster ID or ID prefix; required if the location has backups of several clusters
     #[arg(long, value_name = "ID")]
     cluster: Option<String>,
 }
@@ -38,19 +38,21 @@ struct Source {
 struct Wanted {
     #[command(flatten)]
     source: Source,
-    /// Begin with this backup; without --to-… or --before-flush, restore just that [default: all that there is]
+    /// Backup to start from. Without --to-index, --to-time or --before-flush, only this backup is restored
+    /// [default: the latest archived state]
     #[arg(long, value_name = "ID")]
     backup: Option<BackupId>,
-    /// The state after this log entry; not with shards
+    /// Restore up to and including this log index (unsharded clusters only)
     #[arg(long, value_name = "INDEX")]
     to_index: Option<u64>,
-    /// The state at this moment, in UTC: 2026-03-01T12:30:00Z
+    /// Restore to this point in time, in UTC, such as 2026-03-01T12:30:00Z
     #[arg(long, value_name = "TIME", value_parser = time_ms, conflicts_with = "to_index")]
     to_time: Option<u64>,
-    /// The state just before the last FLUSHALL or FLUSHDB; with --to-…, the last one up to there; not with shards
+    /// Restore to just before the last FLUSHALL or FLUSHDB, or the last one up to --to-index or --to-time
+    /// (unsharded clusters only)
     #[arg(long)]
     before_flush: bool,
-    /// Read no more than this per second, as in 50mb; 0 is no limit
+    /// Maximum read rate per second, such as 50mb; 0 means unlimited
     #[arg(long, value_name = "SIZE", value_parser = size, default_value = "0")]
     bytes_per_s: u64,
 }
@@ -59,7 +61,7 @@ struct Wanted {
 pub struct List {
     #[command(flatten)]
     source: Source,
-    /// As JSON
+    /// Print JSON
     #[arg(long)]
     json: bool,
 }
@@ -68,7 +70,7 @@ pub struct List {
 pub struct Verify {
     #[command(flatten)]
     wanted: Wanted,
-    /// Where there is room for the data [default: the directory for temporary files]
+    /// Directory with enough disk space for the restored data [default: the system's temporary directory]
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
 }
@@ -77,7 +79,7 @@ pub struct Verify {
 pub struct Restore {
     #[command(flatten)]
     wanted: Wanted,
-    /// The data directory of the first node of the new cluster
+    /// Data directory for the first node of the new cluster
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
 }
@@ -107,9 +109,8 @@ impl Wanted {
         // The newest may be one that was started empty, by mistake.
         let Ok([repository]) = <[_; 1]>::try_from(self.source.repositories().await?) else {
             let text = format!("{} has backups of several clusters", self.source.location);
-            return Err(
-                Failure::new(text).help("name one by --cluster; `talus backup list` shows them")
-            );
+            return Err(Failure::new(text)
+                .help("select one with --cluster; `talus backup list` shows their IDs"));
         };
         let plan = repository.plan(Target { backup, index, time_ms, before_flush }).await?;
         Ok((repository, plan))
@@ -126,11 +127,13 @@ impl Wanted {
     ) -> Result<String, Failure> {
         provide_store_files();
         let rate = self.bytes_per_s;
-        let (meter, bar) = (Meter::new(move || rate), bar("the backup", 0));
+        let (meter, bar) = (Meter::new(move || rate), bar("restoring", 0));
         let restored = async {
             let fetched = from.restore(plan, seed, !verifies, &meter).await;
             if verifies && let Err(error) = from.note_check(plan.backup, &fetched).await {
-                bar.suspend(|| eprintln!("warning: the outcome is not noted: {error}"));
+                bar.suspend(|| {
+                    eprintln!("warning: cannot record the verification result: {error}")
+                });
             }
             fetched?
         };
@@ -158,7 +161,7 @@ impl Wanted {
         };
         let point =
             if self.before_flush { "just before the flush at log index" } else { "log index" };
-        format!("{point} {index}, of {}: {keys} keys, digest {digest}", time_text(*time_ms))
+        format!("{point} {index}, written at {}: {keys} keys, digest {digest}", time_text(*time_ms))
     }
 
     /// Which state of several shards it is.
@@ -167,7 +170,9 @@ impl Wanted {
         match (self.to_time, self.backup) {
             (Some(time), _) => format!("at {}", time_text(time)),
             (None, Some(_)) => format!("with all writes up to {}", time_text(plan.backup.time_ms)),
-            (None, None) => format!("with all that is archived of each, the latest of {last}"),
+            (None, None) => {
+                format!("with all archived writes of each shard, the latest from {last}")
+            }
         }
     }
 
@@ -178,7 +183,7 @@ impl Wanted {
                 true => "users, functions and limits".into(),
                 false => format!("slots {} to {}", it.slots.start, it.slots.end - 1),
             };
-            format!("\n {whose}: as of {}, for nothing later is archived", time_text(it.time_ms))
+            format!("\n {whose}: as of {}, where the archived log ends", time_text(it.time_ms))
         };
         let wants_newest = self.to_time.is_none() && self.backup.is_none();
         let recent_ms = latest_ms(shards).saturating_sub(ARCHIVED_WITHIN.as_millis() as u64);
@@ -198,7 +203,9 @@ impl Restore {
         let outcome = self.wanted.restore(&repository, &plan, &seed, false).await?;
         seed.finish().map_err(data_failure)?;
         let dir = self.data_dir.display();
-        say(format!("{outcome}`talus serve --data-dir {dir}` founds a cluster with it\n"));
+        say(format!(
+            "{outcome}run `talus serve --data-dir {dir}` to bootstrap a cluster from it\n"
+        ));
         Ok(())
     }
 }
@@ -301,7 +308,8 @@ impl Listing {
         let range =
             |(first, last): &(u64, u64)| format!(" log index {first} to {last} can be restored\n");
         let ranges: String = self.restorable.iter().map(range).collect();
-        let by_time = " states with shards go by time; `talus backup verify` tells whether one can be restored\n";
+        let by_time = " restore a sharded cluster with --to-time; `talus backup verify` checks whether a \
+             point in time can be restored\n";
         format!(
             "cluster {}\n{table}{ranges}{}",
             self.cluster,
@@ -313,7 +321,7 @@ impl Listing {
 fn time_ms(text: &str) -> Result<u64, String> {
     // After a fraction of a second the library would pass over it.
     if text.split_once('+').is_some_and(|(_, offset)| offset != "00:00") {
-        return Err("give the time in UTC".into());
+        return Err("the time must be in UTC, such as 2026-03-01T12:30:00Z".into());
     }
     let time = humantime::parse_rfc3339_weak(text).map_err(|error| error.to_string())?;
     Ok(time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64)

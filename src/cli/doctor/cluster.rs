@@ -14,7 +14,11 @@ use ureq::http::Method;
 pub fn examine(config: &Config) -> Vec<Finding> {
     let Some(address) = config.http_address() else {
         let mend = Some("talus serve --http auto".into());
-        return vec![Finding::warning("cluster", "the node runs, without HTTP to ask it by", mend)];
+        return vec![Finding::warning(
+            "cluster",
+            "not checked: the node is running with HTTP disabled (admin.listen)",
+            mend,
+        )];
     };
     match client(config, address).and_then(|it| it.ask(Method::GET, "/v1/cluster", None)) {
         Ok(view) => judge(&view).into_iter().chain(backups(config, address)).collect(),

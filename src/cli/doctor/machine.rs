@@ -32,12 +32,15 @@ pub fn examine(config: &Config) -> Vec<Finding> {
 fn file_system(dir: &Path) -> Option<Finding> {
     // The numbers of statfs(2).
     let why = match rustix::fs::statfs(dir).ok()?.f_type as u32 {
-        0x0102_1994 | 0x8584_58f6 => Some("that is memory, and gone with the power"),
-        0x794c_7630 => Some("that is a container's own layer, and gone with it"),
-        0x6969 | 0xff53_4d42 | 0xfe53_4d42 => Some("that is a network's, where locks may not hold"),
+        0x0102_1994 | 0x8584_58f6 => Some("it is held in memory and lost on power failure"),
+        0x794c_7630 => Some("it is a container layer and is deleted with the container"),
+        0x6969 | 0xff53_4d42 | 0xfe53_4d42 => {
+            Some("it is a network file system, where file locks may be unreliable")
+        }
         _ => None,
     };
-    let finding = Finding::ok("disk", format!("data goes to the file system of {}", dir.display()));
+    let finding =
+        Finding::ok("disk", format!("data is stored on the file system of {}", dir.display()));
     Some(finding.warn_if(why.is_some(), why.unwrap_or_default(), ELSEWHERE))
 }
 
@@ -54,7 +57,7 @@ fn fsync(dir: &Path, config: &Config) -> Option<Finding> {
     let [usually, at_worst] = [median, slowest].map(|took| time(took.as_micros() as u64));
     let finding = Finding::ok("fsync", format!("takes {usually}, at worst {at_worst}"));
     let why =
-        "every write waits for it, and one longer than raft.heartbeat_ms may cause an election";
+        "every write waits for fsync, and a delay above raft.heartbeat_ms may cause an election";
     let is_slow =
         median > Duration::from_millis(10) || slowest > config.raft.heartbeat_ms.duration();
     Some(finding.warn_if(is_slow, why, ELSEWHERE))
@@ -75,10 +78,12 @@ fn time_syncs(dir: &Path) -> io::Result<Vec<Duration>> {
 fn room(disk: Disk, dir: &Path, config: &Config) -> Finding {
     let storage = &config.storage;
     let needed = storage.disk_free_min.of(Bytes(disk.bytes)).0 + storage.disk_reserve_bytes.0;
-    let why = format!("writes are refused at about {}", size(needed));
-    let mend = format!("make room; what takes it: du -xh -d 1 {}", dir.display());
-    let finding =
-        Finding::ok("room", format!("{} of {} are free", size(disk.free_bytes), size(disk.bytes)));
+    let why = format!("writes are refused when free space falls to about {}", size(needed));
+    let mend = format!("free up disk space; to see what uses it: du -xh -d 1 {}", dir.display());
+    let finding = Finding::ok(
+        "disk space",
+        format!("{} of {} are free", size(disk.free_bytes), size(disk.bytes)),
+    );
     finding.warn_if(disk.free_bytes < 2 * needed, &why, mend)
 }
 
@@ -86,7 +91,7 @@ fn open_files(config: &Config) -> Finding {
     let (wanted, fit) = (config.server.clients_max, config.provide_files());
     let needed = config.own_files() + u64::from(wanted);
     let mend = format!("ulimit -Hn {needed} as root, or LimitNOFILE={needed} under systemd");
-    let finding = Finding::ok("open files", format!("suffice for {fit} clients"));
+    let finding = Finding::ok("open files", format!("the limit allows {fit} clients"));
     finding.warn_if(fit < wanted, "fewer than server.clients_max", mend)
 }
 
@@ -94,14 +99,14 @@ fn huge_pages(enabled: &str) -> Option<Finding> {
     let mode = enabled.split(['[', ']']).nth(1)?;
     let mend = "echo madvise | sudo tee /sys/kernel/mm/transparent_hugepage/enabled";
     let why =
-        "the process grows beyond what it has allocated, and stalls while memory is compacted";
+        "transparent huge pages increase memory use and cause stalls during memory compaction";
     Some(Finding::ok("huge pages", mode).warn_if(mode == "always", why, mend))
 }
 
 /// Nothing forks here, so unlike with Redis the kernel's default will do.
 fn overcommit(mode: &str) -> Finding {
     let finding = Finding::ok("overcommit", format!("vm.overcommit_memory is {}", mode.trim()));
-    let why = "allocations may fail, and end the node, while memory is free";
+    let why = "allocations may fail and crash the node even when memory is free";
     finding.warn_if(mode.trim() == "2", why, "sudo sysctl vm.overcommit_memory=0")
 }
 

@@ -19,7 +19,8 @@ pub fn examine(live: &Live) -> Vec<Finding> {
         Err(error) => return Finding::of("data", data_failure(error)),
     };
     let mut findings = vec![data(identity.as_ref()), ports(config)];
-    let mend = "`talus tls init` makes certificates, `openssl rand -hex 32` a secret";
+    let mend = "create certificates with `talus tls init`, or a cluster secret with `openssl rand -hex \
+         32`";
     match Tls::open(live.clone()) {
         Ok(tls) => {
             let ask = |at: &String| member(Caller { tls: &tls, live }, at, identity.as_ref());
@@ -56,7 +57,7 @@ fn ports(config: &Config) -> Finding {
     for address in needed.chain(config.http_address()) {
         if let Err(error) = TcpListener::bind(address) {
             let mend = format!(
-                "choose another with --port; who has it: ss -ltnp sport = :{}",
+                "choose another port with --port; to see what uses this one: ss -ltnp sport = :{}",
                 address.port()
             );
             return Finding::failure("ports", format!("cannot listen on {address}: {error}"), mend);
@@ -69,14 +70,17 @@ fn member(caller: Caller<'_>, address: &str, own: Option<&Identity>) -> Finding 
     match (cluster_at(address, caller), own.map(|own| own.cluster().to_string())) {
         (Err(JoinError::NotNow(why)), _) => {
             let mend = format!(
-                "start it, with a --bind that others reach; to try: redis-cli -u redis://{address} PING"
+                "start that node with a --bind address that other nodes can reach; to test it: \
+                 redis-cli -u redis://{address} PING"
             );
             Finding::warning("join", why, Some(mend))
         }
         (Err(error), _) => Finding::warning("join", error.to_string(), Some(error.help().into())),
         (Ok(other), Some(own)) if other != own => {
-            let text = format!("{address} belongs to cluster {other}, the data here to {own}");
-            Finding::failure("join", text, "join with an empty --data-dir, or go on without --join")
+            let text = format!(
+                "{address} belongs to cluster {other}, but the data directory belongs to {own}"
+            );
+            Finding::failure("join", text, "join with an empty --data-dir, or start without --join")
         }
         (Ok(_), _) => Finding::ok("join", format!("{address} answers")),
     }

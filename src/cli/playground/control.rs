@@ -21,10 +21,13 @@ impl Control {
         let path = socket(base_port)?;
         // What is left of a playground that was killed has nobody behind it.
         if std::os::unix::net::UnixStream::connect(&path).is_ok() {
-            return Err(Failure::new(format!("a playground runs on port {base_port} already"))
-                .help(format!(
-                    "talus playground stop --base-port {base_port}, or another --base-port"
-                )));
+            return Err(Failure::new(format!(
+                "a playground is already running on port {base_port}"
+            ))
+            .help(format!(
+                "run `talus playground stop --base-port {base_port}`, or choose another \
+                     --base-port"
+            )));
         }
         match fs::remove_file(&path) {
             Err(error) if error.kind() != ErrorKind::NotFound => {
@@ -63,15 +66,17 @@ pub async fn stop(base_port: u16) -> Result<(), Failure> {
     const STOPPED_MAX: Duration = Duration::from_secs(60);
     let stream = UnixStream::connect(socket(base_port)?).await;
     let mut stream = stream.map_err(|_| {
-        Failure::new(format!("no playground runs on port {base_port}"))
-            .help("name its first port with --base-port")
+        Failure::new(format!("no playground is running on port {base_port}"))
+            .help("set --base-port to the port of its first node")
     })?;
     let mut nothing = [0];
     let asked = stream.write_u8(b'!').await;
-    asked.map_err(|error| Failure::new(format!("the playground does not listen: {error}")))?;
+    asked.map_err(|error| {
+        Failure::new(format!("cannot send the stop request to the playground: {error}"))
+    })?;
     let ended = timeout(STOPPED_MAX, stream.read(&mut nothing)).await;
     // However the connection ends, nobody is behind it any more.
-    let _ = ended.map_err(|_| Failure::new("the playground does not stop"))?;
+    let _ = ended.map_err(|_| Failure::new("timed out waiting for the playground to stop"))?;
     println!("stopped");
     Ok(())
 }
@@ -84,7 +89,10 @@ fn socket(base_port: u16) -> Result<PathBuf, Failure> {
     let owner = made.and_then(|()| fs::symlink_metadata(&directory));
     let owner = owner.map_err(|error| failure(&directory, &error))?;
     if !owner.is_dir() || owner.uid() != uid {
-        let error = io::Error::new(ErrorKind::PermissionDenied, "it belongs to somebody else");
+        let error = io::Error::new(
+            ErrorKind::PermissionDenied,
+            "not a directory owned by the current user",
+        );
         return Err(failure(&directory, &error));
     }
     Ok(directory.join(format!("{base_port}.sock")))

@@ -22,17 +22,17 @@ use ureq::http::Method;
 
 #[derive(Args)]
 pub struct Playground {
-    /// How many nodes
+    /// Number of nodes
     #[arg(long, value_name = "COUNT", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9))]
     nodes: u16,
-    /// Port of the first node for Redis clients; the others follow. The port between nodes is 10000
-    /// above, HTTP 15000 above
+    /// Client port of the first node; the other nodes use the next ports. Raft uses the client port + 10000,
+    /// and HTTP the client port + 15000
     #[arg(long, global = true, value_name = "PORT", default_value_t = 7001, value_parser = clap::value_parser!(u16).range(1..=50000))]
     base_port: u16,
-    /// Kill and restart one node after the other, so often
+    /// Kill and restart a random node at this interval
     #[arg(long, value_name = "SECONDS", value_parser = seconds)]
     kill_random: Option<Duration>,
-    /// Keep the data in this directory, and use what is there already
+    /// Keep the data in this directory, reusing any existing data
     #[arg(long, value_name = "DIR")]
     keep: Option<PathBuf>,
     #[command(subcommand)]
@@ -41,14 +41,18 @@ pub struct Playground {
 
 #[derive(Subcommand)]
 enum Verb {
-    /// Stop the playground that runs on these ports
+    /// Stop the playground running on --base-port
     Stop,
 }
 
 fn seconds(text: &str) -> Result<Duration, String> {
     let mut seconds = Seconds::default();
     seconds.assign(text)?;
-    if seconds.0 == 0 { Err("it must be at least a second".into()) } else { Ok(seconds.duration()) }
+    if seconds.0 == 0 {
+        Err("the interval must be at least 1 second".into())
+    } else {
+        Ok(seconds.duration())
+    }
 }
 
 impl Playground {
@@ -94,7 +98,7 @@ impl Playground {
             let (resp, http) = (layout.resp(number), layout.http(number));
             text += &format!("  node      redis://{resp:<20} http://{http}/\n");
         }
-        let stays = if self.keep.is_some() { "kept" } else { "removed at the end" };
+        let stays = if self.keep.is_some() { "kept" } else { "deleted on exit" };
         let port = self.base_port;
         text += &format!("  console   {}/console/\n", layout.url(1));
         text += &format!("  try       redis-cli -p {port}\n");
@@ -116,8 +120,10 @@ async fn found(nodes: &mut Nodes) -> Result<(), Failure> {
             let urls = [nodes.layout.url(number)];
             Ok(ask::<serde_json::Value>(&urls, path).await.is_some())
         };
-        within(STARTED_MAX, nodes, ready, || format!("node {number} does not become ready"))
-            .await?;
+        within(STARTED_MAX, nodes, ready, || {
+            format!("timed out waiting for node {number} to become ready")
+        })
+        .await?;
     }
     let all = usize::from(nodes.layout.nodes);
     let voting = async |nodes: &mut Nodes| {
@@ -125,7 +131,8 @@ async fn found(nodes: &mut Nodes) -> Result<(), Failure> {
         let view = view(&nodes.layout).await;
         Ok(view.is_some_and(|view| view.health == Health::Healthy && voters(&view) == all))
     };
-    within(VOTING_MAX, nodes, voting, || "not all nodes become voters".into()).await
+    within(VOTING_MAX, nodes, voting, || "timed out waiting for all nodes to become voters".into())
+        .await
 }
 
 fn voters(view: &ClusterView) -> usize {

@@ -158,7 +158,7 @@ impl Nodes {
                 return self.check();
             }
             let number = node.number;
-            println!("  node {number} has ended ({status}), restarting it");
+            println!("  node {number} exited ({status}), restarting it");
             self.running.remove(place);
             sleep(Duration::from_secs(1)).await;
             self.start(number)?;
@@ -182,7 +182,7 @@ impl Nodes {
             && went_well
             && let Err(error) = fs::remove_dir_all(&self.layout.root)
         {
-            eprintln!("warning: {} stays: {error}", self.layout.root.display());
+            eprintln!("warning: cannot delete {}: {error}", self.layout.root.display());
         }
     }
 }
@@ -193,5 +193,5 @@ fn last_line(log: &Path) -> String {
     let said = |line: &&str| !line.trim().is_empty();
     let mut errors = text.lines().rev().filter_map(|line| line.strip_prefix("error: "));
     let line = errors.next().or_else(|| text.lines().rev().find(said));
-    line.unwrap_or("it said nothing").to_owned()
+    line.unwrap_or("its log is empty").to_owned()
 }

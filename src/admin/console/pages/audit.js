@@ -16,14 +16,14 @@ const list = (all) =>
   table(
     "Audit log",
     [
-      ["When", (it) => moment(it.time_ms)],
-      ["Who", (it) => it.who ?? h("em", "not let in")],
+      ["Time", (it) => moment(it.time_ms)],
+      ["User", (it) => it.who ?? h("em", "unauthenticated")],
       ["From", (it) => code(it.from)],
-      ["What", (it) => `${it.what} ${it.subject}`, "data"],
+      ["Request", (it) => `${it.what} ${it.subject}`, "data"],
       ["Outcome", (it) => [h("span.dot", { class: tone(it.outcome) }), " ", capital(it.outcome)], "text"],
     ],
     all.filter((it) => Object.values(it).join(" ").includes(filter)),
-    "No change was asked for.",
+    "No audit records.",
   );
 
 export default {
@@ -31,11 +31,11 @@ export default {
   icon: "M12 2l8 3v7c0 5-4 8-8 10c-4-2-8-5-8-10V5zM9 12l2 2 4-4",
   view: ({ node }) =>
     card(
-      `Changes asked of node ${node}`,
+      `Changes requested on node ${node}`,
       search("Filter", filter, (it) => (filter = it)),
       when(entries, list),
       note(
-        "By the console, the command line and whoever else speaks HTTP. Older ones are in the log of the node, and each node has its own.",
+        "Covers the console, the CLI and other HTTP clients. Each node keeps its own records; older ones are in the node's log.",
       ),
     ),
 };

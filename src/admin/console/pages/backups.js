@@ -14,11 +14,11 @@ const done = () => [backup, jobs].forEach((it) => it.expire());
 const create = () =>
   confirm({
     title: "Take a backup",
-    verb: "Begin",
-    text: "A member writes it, and verifies it by restoring it. Clients are served meanwhile.",
+    verb: "Start",
+    text: "One member writes the backup and verifies it with a test restore. The cluster stays available.",
     cli: () => cli("backup create"),
     done,
-    act: async () => ({ message: `node ${(await ask("POST", "backup/jobs")).node} takes a backup` }),
+    act: async () => ({ message: `node ${(await ask("POST", "backup/jobs")).node} started a backup` }),
   });
 
 const schedule = ({ every_s }) =>
@@ -29,7 +29,7 @@ const schedule = ({ every_s }) =>
     fields: [
       {
         name: "hours",
-        label: "Hours from one to the next; none ends the schedule",
+        label: "Hours between backups (leave empty to disable the schedule)",
         type: "number",
         min: 1,
         value: Math.ceil(every_s / 3600) || 24,
@@ -44,7 +44,7 @@ const work = (all) =>
     "Jobs",
     [
       ["Node", (it) => it.node],
-      ["Begun", (it) => moment(it.begun_ms)],
+      ["Started", (it) => moment(it.begun_ms)],
       ["Phase", (it) => badge(it.phase, { done: "good", failed: "bad" }[it.phase] ?? "accent")],
       [
         "Progress",
@@ -53,7 +53,7 @@ const work = (all) =>
       ],
     ],
     descending(all, (it) => it.begun_ms),
-    "No node has worked on a backup since it started.",
+    "No backup jobs since the nodes started.",
   );
 
 const page = (state) => [
@@ -65,18 +65,18 @@ const page = (state) => [
     ],
     ["Schedule", state.every_s ? `Every ${seconds(state.every_s)}` : "None", state.location],
     isSplit()
-      ? ["Log archived", "By shard", "from the first backup on; restore by time"]
-      : ["Log archived up to", count(state.archived_index), "any moment until then can be restored"],
+      ? ["Log archived", "By shard", "since the first backup, for point-in-time restore"]
+      : ["Log archived up to", count(state.archived_index), "available for point-in-time restore"],
   ),
   card(
-    "The last job of each node",
+    "Latest job on each node",
     [button("Schedule", () => schedule(state)), button("Take a backup", create, { class: "primary" })],
     when(jobs, work),
   ),
   card(
     "Restore",
     null,
-    note("A restore needs no running node, and founds a new cluster. So it is done in a terminal."),
+    note("Restore from the command line. A restore needs no running node and bootstraps a new cluster."),
     terminal(`talus backup list ${state.location}`),
     terminal(`talus backup restore ${state.location} --data-dir DIR`),
   ),

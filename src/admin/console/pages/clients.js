@@ -20,9 +20,9 @@ let filter = "";
 
 const kill = ({ id, addr, node }) =>
   confirmCommands({
-    title: `Close the connection of ${addr}`,
+    title: `Close the connection from ${addr}`,
     verb: "Close",
-    text: `It is client ${id} of node ${node}.`,
+    text: `This is client ${id} on node ${node}.`,
     isDangerous: true,
     commands: () => [["CLIENT", "KILL", "ID", id]],
     options: { members: [node] },
@@ -37,7 +37,7 @@ function page({ rows, failures }) {
   return [
     failures.slice(0, 3).map(problem),
     card(
-      `${plural(shown.length, "connection")}, the largest first`,
+      `${plural(shown.length, "connection")}, sorted by memory`,
       search("Filter", filter, (it) => (filter = it)),
       table(
         "Clients",
@@ -58,7 +58,7 @@ function page({ rows, failures }) {
           ],
         ],
         shown,
-        "Nobody is connected.",
+        "No connections.",
       ),
     ),
   ];

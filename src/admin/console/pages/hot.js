@@ -12,8 +12,10 @@ const HOT_MAX = 15;
 /** Of each type, as many as a node keeps. */
 const BIG_MAX = 5;
 
+/** Statistics escape quotes in key names, but the key browser expects them unescaped. */
+const withPlainQuotes = (key) => key.replace(/\\(["'])/g, "$1");
 const name = ({ db, key }) =>
-  key == null ? h("em", "hidden") : button(code(key), () => show(db, key), { class: "link" });
+  key == null ? h("em", "hidden") : button(code(key), () => show(db, withPlainQuotes(key)), { class: "link" });
 const KEY_COLUMNS = [
   ["Key", name, "data"],
   ["Database", (it) => it.db, "number"],
@@ -30,7 +32,7 @@ function hot(title, rows, first = KEY_COLUMNS) {
   return card(
     title,
     null,
-    table(title, [...first, meters("A second", rows, (it) => it.per_second, rate)], rows, "None stands out now."),
+    table(title, [...first, meters("Requests/s", rows, (it) => it.per_second, rate)], rows, "No hot keys."),
   );
 }
 
@@ -51,14 +53,14 @@ function page(nodes) {
   const size = (it) => (it.unit === "bytes" ? bytes(it.size) : `${count(it.size)} ${it.unit}`);
   return [
     [...reads, ...writes, ...big].some((it) => it.key == null) &&
-      note("Names are only shown to a user who may read all keys."),
+      note("Key names are shown only to users with read access to all keys."),
     columns(
       hot(
-        "Read most",
+        "Most read",
         hottest(reads, (it) => it.key),
       ),
       hot(
-        "Written most",
+        "Most written",
         hottest(writes, (it) => it.key),
       ),
     ),
@@ -70,7 +72,7 @@ function page(nodes) {
           "Big keys",
           [...KEY_COLUMNS, ["Type", (it) => badge(TYPES[it.type]?.label ?? it.type)], ["Size", size, "number"]],
           big,
-          "None was found yet.",
+          "No big keys found yet.",
         ),
       ),
       hot("Hot keys by prefix", prefixes, [["Prefix", (it) => code(prefix(it)), "data"], KEY_COLUMNS[1]]),

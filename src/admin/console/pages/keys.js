@@ -107,7 +107,7 @@ function deleteFound({ db, keys }) {
     verb: "Delete",
     isDangerous: true,
     word: `delete ${keys.length}`,
-    text: `The keys of database ${db} that this search has found so far, and no others.`,
+    text: `Deletes only the keys that this search has found so far in database ${db}.`,
     cli: () => line("UNLINK", ...keys.slice(0, 10)) + (keys.length > 10 ? " …" : ""),
     act,
     done: () => ask({}),
@@ -120,7 +120,7 @@ const create = () =>
     verb: "Add",
     options: { db: query.db },
     done: scan,
-    text: "A key that is there already stays as it is. Other types are made in the shell.",
+    text: "An existing key is not overwritten. Use the shell to create other types.",
     fields: [
       { name: "key", label: "Key", required: true },
       { name: "text", label: "Value", rows: 4 },
@@ -130,9 +130,9 @@ const create = () =>
 
 function results(all) {
   const isWhole = all.cursor === "0";
-  const more = all.keys.length < KEYS_MAX ? button("Scan on", () => scan(all)) : "search for a longer prefix";
+  const more = all.keys.length < KEYS_MAX ? button("Scan more", () => scan(all)) : "search for a longer prefix";
   return [
-    h("div.scroll", all.keys.length ? tree(all.tree) : empty(isWhole ? "No keys." : "None so far.")),
+    h("div.scroll", all.keys.length ? tree(all.tree) : empty(isWhole ? "No keys." : "No keys found yet.")),
     h(
       "footer.tools",
       h("span", plural(all.keys.length, "key"), !isWhole && " so far"),
@@ -166,7 +166,7 @@ function view() {
         "Read",
         [
           [false, "Linearizable"],
-          [true, "What this node has"],
+          [true, "Local (may be stale)"],
         ],
         query.isLocal,
         (isLocal) => ask({ isLocal }),
@@ -176,7 +176,7 @@ function view() {
     h(
       "div.browser",
       card(`Database ${query.db}`, button("Add a string", create), when(found, results)),
-      value?.view() ?? card("Value", null, empty(["Choose a key. Names are folded at ", code(":"), "."])),
+      value?.view() ?? card("Value", null, empty(["Select a key. Names are grouped by the separator ", code(":"), "."])),
     ),
   ];
 }

@@ -8,7 +8,7 @@ import { bytes, capital, count, seconds } from "../format.js";
 import { badge, button, card, code, note, problem, table, terminal } from "../widgets.js";
 import { ofSystemShard } from "./shards.js";
 
-const FORCE = { name: "force", type: "checkbox", label: "Even if that is refused to protect the quorum" };
+const FORCE = { name: "force", type: "checkbox", label: "Override the quorum safety checks" };
 const learners = (view, but) => view.members.filter((it) => it.role === "learner" && it !== but);
 
 /** The verbs that name a member: for whom each makes sense, and whether it can be forced. */
@@ -32,7 +32,7 @@ function quorum(title, { voters, needed, reachable, spare }) {
       Array.from({ length: voters }, (_, at) => h("span.dot", { class: at < reachable && tone })),
     ),
     h("strong", reachable < needed ? "No quorum" : `Can lose ${spare || "none"}`),
-    note(`${reachable} of ${voters} voters there, ${needed} needed`),
+    note(`${reachable} of ${voters} voters reachable, ${needed} needed`),
   );
 }
 
@@ -60,7 +60,7 @@ function changeMember(verb, member, view) {
     verb: capital(verb),
     isDangerous,
     word: ({ force }) => (isDangerous || force) && `node ${id}`,
-    fields: [verb === "replace" && { name: "with", label: "By", options: successors }, forces && FORCE].filter(Boolean),
+    fields: [verb === "replace" && { name: "with", label: "Replace with", options: successors }, forces && FORCE].filter(Boolean),
     action: (values) => ({ verb, id, ...successor(values), ...(values.force && { force: true }) }),
     cli: (values) => cli(["cluster", verb, id, values.with, values.force && "--force"].filter(Boolean).join(" ")),
     act: (values) =>
@@ -83,8 +83,8 @@ const addLearner = () =>
   confirmAction({
     title: "Add a learner",
     verb: "Add",
-    text: "This keeps a place for a node that comes with --join. It receives the log, and votes once it is promoted.",
-    fields: [{ name: "resp", label: "Its address for Redis clients", placeholder: "10.0.0.4:6379", required: true }],
+    text: "Reserves the address for a node started with --join. It replicates the log and votes once promoted.",
+    fields: [{ name: "resp", label: "Address for Redis clients", placeholder: "10.0.0.4:6379", required: true }],
     action: (member) => ({ verb: "add_learner", member }),
     cli: ({ resp }) => cli(`cluster add-learner ${resp || "HOST:PORT"}`),
     act: (member) => ask("POST", "members", member),
@@ -119,7 +119,7 @@ const view = (view) => [
         ["Lag", (it) => count(it.lag), "number"],
         ["Keys", (it) => count(it.keys), "number"],
         ["Disk", (it) => bytes(it.disk_bytes), "number"],
-        ["Up", (it) => seconds(it.load && it.load.uptime_ms / 1000), "number"],
+        ["Uptime", (it) => seconds(it.load && it.load.uptime_ms / 1000), "number"],
         ["Version", (it) => it.version ?? "–"],
         ["Actions", (it) => actions(it, view), "actions"],
       ],
@@ -129,7 +129,7 @@ const view = (view) => [
   card(
     "Grow the cluster",
     null,
-    note("Start a node with an empty directory, and name any member. It catches up, and then votes."),
+    note("Start a node with an empty data directory and --join any member. It catches up, then becomes a voter."),
     terminal(
       `talus serve --port PORT --data-dir DIR --join ${view.members.find((it) => it.id === view.node)?.resp ?? "HOST:PORT"}`,
     ),

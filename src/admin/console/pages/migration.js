@@ -11,32 +11,32 @@ const status = polled("migration", 1900);
 const done = () => status.expire();
 
 const STEPS = [
-  ["none", "Name the source", "This cluster must be empty. It takes no writes until the cut-over."],
-  ["copying", "Copy", "All data comes over while the source goes on serving."],
+  ["none", "Connect to the source", "This cluster must be empty. It refuses writes until the cutover."],
+  ["copying", "Copy", "All data is copied while the source keeps serving clients."],
   [
     "following",
-    "Follow and cut over",
-    "Changes keep coming. At the cut-over the source refuses writes, and this cluster takes them.",
+    "Replicate and cut over",
+    "New writes are replicated. After the cutover, the source refuses writes and this cluster accepts them.",
   ],
 ];
 
 const CUTOVERS = [
-  ["stop", "Have it refuse writes"],
-  ["stopped", "Nobody writes to it any more"],
-  ["gone", "It is gone: what has not arrived is lost"],
+  ["stop", "Block writes on the source"],
+  ["stopped", "Clients have already stopped writing"],
+  ["gone", "The source is gone (unreplicated writes are lost)"],
 ];
 
 const start = () =>
   confirm({
-    title: "Follow a source",
+    title: "Start a migration",
     verb: "Start",
     done,
     fields: [
       { name: "host", label: "Host", required: true },
       { name: "port", label: "Port", type: "number", min: 1, max: 65535, value: 6379, required: true },
-      { name: "user", label: "User, if not the default one" },
-      { name: "password", label: "Password, if it needs one", type: "password" },
-      { name: "tls", label: "It speaks TLS", type: "checkbox" },
+      { name: "user", label: "User (optional)" },
+      { name: "password", label: "Password (optional)", type: "password" },
+      { name: "tls", label: "Use TLS", type: "checkbox" },
     ],
     cli: ({ host, port, user, password, tls }) =>
       cli(`migrate start redis${tls ? "s" : ""}://${password && `${user}:PASSWORD@`}${host || "HOST"}:${port}`),
@@ -52,8 +52,8 @@ const cutOver = () =>
     verb: "Cut over",
     word: "cut over",
     done,
-    text: "This cluster waits for the last write of the source, and takes writes from then on. Then send the clients here.",
-    fields: [{ name: "source", label: "The source", options: CUTOVERS }],
+    text: "This cluster waits for the source's last write, then accepts writes. Point your clients at it afterwards.",
+    fields: [{ name: "source", label: "Source", options: CUTOVERS }],
     cli: ({ source }) => cli(`migrate cutover${source === "stop" ? "" : ` --source-${source}`}`),
     act: (how) => ask("POST", "migration/cutover", how),
   });
@@ -65,7 +65,7 @@ const abort = () =>
     word: "abort",
     isDangerous: true,
     done,
-    text: "All that has come is deleted here. The source stays as it is.",
+    text: "Deletes all migrated data from this cluster. The source keeps its data.",
     cli: () => cli("migrate abort"),
     act: () => ask("DELETE", "migration"),
   });
@@ -73,24 +73,24 @@ const abort = () =>
 const progress = (it) => [
   tiles(
     ["Keys copied", count(it.keys_copied), `the source has ${count(it.keys_at_source)}`],
-    ["Behind by", bytes(it.lag_bytes), `at offset ${count(it.offset)}`],
+    ["Replication lag", bytes(it.lag_bytes), `at offset ${count(it.offset)}`],
     [
       "Time left",
       seconds(it.seconds_left),
-      it.phase === "copying" ? "until the copy is whole" : "until it has caught up",
+      it.phase === "copying" ? "until the copy is complete" : "until it has caught up",
     ],
-    ["Left out", count(it.left_out.count), "what does not exist here"],
+    ["Skipped", count(it.left_out.count), "not supported by Talus"],
   ),
   it.left_out.count > 0 &&
     card(
-      "Left out",
+      "Skipped",
       null,
       h(
         "ul.plain",
         it.left_out.first.map((what) => h("li", code(what))),
       ),
     ),
-  card("Compare before the cut-over", null, terminal(cli("migrate verify redis://SOURCE"))),
+  card("Compare before the cutover", null, terminal(cli("migrate verify redis://SOURCE"))),
 ];
 
 function page(it) {
@@ -98,18 +98,18 @@ function page(it) {
     h("li", { "aria-current": phase === it.phase && "step" }, h("strong", title), note(text));
   const tools =
     it.phase === "none"
-      ? button("Follow a source", start, { class: "primary" })
+      ? button("Start a migration", start, { class: "primary" })
       : [button("Abort", abort), button("Cut over", cutOver, { class: "primary", disabled: it.phase === "copying" })];
   return [
     it.problem && problem({ message: it.problem }),
-    card(it.source ? `From ${it.source}` : "Move here from Redis or Valkey", tools, h("ol.steps", STEPS.map(step))),
+    card(it.source ? `From ${it.source}` : "Migrate from Redis or Valkey", tools, h("ol.steps", STEPS.map(step))),
     it.phase !== "none" && progress(it),
   ];
 }
 
 const view = () =>
   isSplit()
-    ? card("No migration", null, empty("Only a cluster that has never been split can follow a source."))
+    ? card("Migration unavailable", null, empty("Live migration requires an unsharded cluster."))
     : when(status, page);
 
 export default { title: "Migration", icon: "M3 12h12M11 8l4 4-4 4M14 4h7v16h-7", view };

@@ -12,7 +12,7 @@ const ALERTS_MAX = 20;
 function verdict(view) {
   const { name, leader, term, node, quorum, members } = view;
   const leads =
-    leader == null ? "nobody leads" : `node ${leader} leads${isSplit() ? " the system shard" : ""} in term ${term}`;
+    leader == null ? "no leader" : `node ${leader} leads${isSplit() ? " the system shard" : ""} in term ${term}`;
   const chip = ({ id, state, role }) => {
     const label = `Node ${id}: ${role}, ${state.replace("_", " ")}`;
     return h("span.chip", { class: `${toneOf(state)} ${role}`, role: "img", title: label, "aria-label": label }, id);
@@ -52,15 +52,15 @@ function numbers({ members }, nodes = []) {
   ];
   return tiles(
     [
-      "Commands a second",
+      "Commands per second",
       rate(samples.at(-1)?.commands),
       readRate + writeRate ? `${percent(readRate / (readRate + writeRate))} reads` : "no reads or writes",
     ],
     latency("Write p99", writes),
     latency("Read p99", reads),
     ["Keys", ...keys(members)],
-    ["Clients", count(sum(members, (it) => it.load?.clients)), "at all nodes"],
-    ["Memory", bytes(most(members, (it) => it.load?.memory_bytes)), "at the fullest node"],
+    ["Clients", count(sum(members, (it) => it.load?.clients)), "on all nodes"],
+    ["Memory", bytes(most(members, (it) => it.load?.memory_bytes)), "highest of any node"],
   );
 }
 
@@ -79,7 +79,7 @@ function finding({ grade, topic, text, mend }) {
 }
 
 function findings(all) {
-  if (!all.length) return empty("Nothing needs a hand.");
+  if (!all.length) return empty("No active alerts.");
   return h(
     "ul.alerts",
     all.slice(0, ALERTS_MAX).map(finding),
@@ -97,7 +97,7 @@ export default {
       card("Alerts", null, when(alerts, findings)),
       card(
         "Events",
-        h("a", { href: "#topology" }, "The last hour"),
+        h("a", { href: "#topology" }, "Last hour"),
         when(events, (all) => feed(all.slice(-EVENTS_MAX))),
       ),
     ),
@@ -105,10 +105,10 @@ export default {
       card(
         "Throughput",
         null,
-        when(stats, () => lines(samples, [["Commands a second", "commands"]], rate)),
+        when(stats, () => lines(samples, [["Commands per second", "commands"]], rate)),
       ),
       card(
-        "Latency, p99 at the slowest node",
+        "p99 latency of the slowest node",
         null,
         when(stats, () =>
           lines(

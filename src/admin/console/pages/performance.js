@@ -7,8 +7,8 @@ import { count, descending, grouped, micros, most, rate, sum } from "../format.j
 import { card, code, columns, empty, nodeSelect, note, select, table, when } from "../widgets.js";
 
 const PERIODS = [
-  ["recent", "The last seconds"],
-  ["all", "Since the start"],
+  ["recent", "Last 10–20 seconds"],
+  ["all", "Since startup"],
 ];
 const SLOWEST_MAX = 3;
 
@@ -19,7 +19,7 @@ let chosen = null;
 /** `parts` are the stages that follow each other. */
 function stages(title, all, parts, remark) {
   const rows = all.map((it) => ({ name: it.name, ...it[period] })).filter((it) => it.count);
-  if (!rows.length) return card(title, null, empty("None at this node in that time."));
+  if (!rows.length) return card(title, null, empty("No requests on this node in this period."));
   const means = parts.map((name) => [name, stage(rows, name)?.mean_us]);
   return card(
     title,
@@ -59,13 +59,13 @@ function slowNow({ members }, nodes) {
   const items = [
     ...busy,
     ...slowest.map((it) =>
-      h("li", code(it.name), ` has a p99 of ${micros(it.p99)}, at ${rate(it.perSecond)} calls a second`),
+      h("li", code(it.name), ` has a p99 of ${micros(it.p99)}, at ${rate(it.perSecond)} calls per second`),
     ),
   ];
   return card(
     "Slowest now",
     h("a", { href: "#slowlog" }, "Slow log"),
-    items.length ? h("ul.plain", items) : empty("Nothing runs."),
+    items.length ? h("ul.plain", items) : empty("No recent commands."),
   );
 }
 
@@ -84,30 +84,30 @@ function page(view, nodes) {
         "Stages of a write",
         node.write_stages,
         ["queue", "replicate", "apply", "reply"],
-        "Append and fsync lie within replicate. The leader sees all stages; total is what clients of this node wait.",
+        "Replicate includes append and fsync. The leader records all stages; total is this node's client latency.",
       ),
       stages(
         "Stages of a read",
         node.read_stages,
         ["barrier", "read"],
-        "The barrier makes sure that the node has all that was acknowledged.",
+        "The read barrier waits until the node has applied every acknowledged write.",
       ),
     ),
     card(
-      "Commands at all nodes",
+      "Commands on all nodes",
       "percentiles of the slowest node",
       table(
         "Commands",
         [
           ["Command", (it) => code(it.name)],
           ["Calls", (it) => count(it.count), "number"],
-          ["A second", (it) => rate(it.perSecond), "number"],
+          ["Calls/s", (it) => rate(it.perSecond), "number"],
           ["Median", (it) => micros(it.p50), "number"],
           meters("p99", rows, (it) => it.p99, micros),
-          meters("Time in all", rows, (it) => it.time, micros),
+          meters("Total time", rows, (it) => it.time, micros),
         ],
         rows,
-        "No command was called in that time.",
+        "No commands in this period.",
       ),
     ),
   ];

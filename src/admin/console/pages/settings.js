@@ -2,7 +2,8 @@
 
 import { polled, word } from "../api.js";
 import { confirmCommands } from "../dialogs.js";
-import { badge, button, card, code, problem, search, select, table, when } from "../widgets.js";
+import { h } from "../dom.js";
+import { button, card, code, problem, search, select, table, when } from "../widgets.js";
 
 const HIDDEN = "(hidden)";
 const own = polled("config", 9900);
@@ -18,7 +19,7 @@ function edit({ name, value }, node) {
     title: `Change ${name}`,
     verb: "Set",
     done: () => own.expire(),
-    text: `At node ${node} only, and until it restarts: CONFIG REWRITE puts it into its file.`,
+    text: `Applies only to node ${node}, until it restarts. Run CONFIG REWRITE to save it to the configuration file.`,
     fields: [{ name: "value", label: "Value", ...(isSecret ? { type: "password" } : { value }) }],
     commands: ({ value }) => [["CONFIG", "SET", name, word(value)]],
     ...(isSecret && { cli: () => `CONFIG SET ${name} SECRET` }),
@@ -29,13 +30,13 @@ function page({ node, members }, settings) {
   const theirs = new Map(other?.source.value?.map((it) => [it.name, it.value]));
   const differs = (it) => theirs.size > 0 && theirs.get(it.name) !== it.value;
   const matters = (it) => showsAll || filter || (other ? differs(it) : it.origin !== "default");
-  const others = [[null, "No other"], ...members.filter((it) => it.id !== node).map(({ id }) => [id, `Node ${id}`])];
+  const others = [[null, "None"], ...members.filter((it) => it.id !== node).map(({ id }) => [id, `Node ${id}`])];
   const tools = [
     search("Find a setting", filter, (it) => (filter = it)),
     select(
       "Show",
       [
-        [false, other ? "What differs" : "What is set"],
+        [false, other ? "Differences" : "Explicitly set"],
         [true, "All"],
       ],
       showsAll,
@@ -51,14 +52,14 @@ function page({ node, members }, settings) {
   const columns = [
     ["Setting", (it) => code(it.name)],
     ["Value", (it) => it.value, "data"],
-    other && [`At node ${other.id}`, (it) => (differs(it) ? (theirs.get(it.name) ?? "–") : "the same"), "data"],
-    ["From", (it) => badge(it.origin, it.origin !== "default" && "accent")],
+    other && [`On node ${other.id}`, (it) => (differs(it) ? (theirs.get(it.name) ?? "–") : "same"), "data"],
+    ["Source", (it) => h("span.badge", { class: it.origin !== "default" && "accent" }, it.origin)],
     [
       "Actions",
       (it) =>
         it.live
           ? button("Change", () => edit(it, node), { class: "link", "aria-label": `Change ${it.name}` })
-          : "needs a restart",
+          : "set at startup only",
       "actions",
     ],
   ];
@@ -67,7 +68,7 @@ function page({ node, members }, settings) {
     `Node ${node}`,
     tools,
     other?.source.error && problem(other.source.error),
-    table("Settings", columns.filter(Boolean), rows, "None."),
+    table("Settings", columns.filter(Boolean), rows, "No matching settings."),
   );
 }
 

@@ -20,12 +20,12 @@ const colour = (id) => (id == null ? { class: "bad" } : { class: "hue", style: `
 const marked = (id) => [h("span.dot", colour(id)), ` ${id ?? "none"}`];
 
 const FOR_GOOD = [
-  ["A split cannot be undone", "Shards never merge again."],
+  ["A split cannot be undone", "Shards cannot be merged."],
   [
     "Transactions must stay within a shard",
-    "So must scripts and most commands with several keys: give such keys the same {tag}. MSET and DEL are atomic only within a shard.",
+    "This also applies to scripts and most multi-key commands: give related keys the same {tag}. MSET and DEL are atomic only within a shard.",
   ],
-  ["Migrations end", "So do the change feed, replicas of Redis, and restores by log index."],
+  ["Some features become unavailable", "Live migration, the change feed, Redis replicas and restore by log index."],
 ];
 
 /** The name of the one `field` is that in the request, and that of the flag. */
@@ -48,12 +48,12 @@ const splitAll = (planned) =>
     "Split the cluster",
     {
       name: "shards",
-      label: "Shards in all",
+      label: "Total shards",
       min: planned + 1,
       max: SHARDS_MAX,
       value: Math.min(2 * planned, SHARDS_MAX),
     },
-    "The widest are split first, in place. Clients are served meanwhile.",
+    "Shards with the most slots are split first, in place. The cluster stays available.",
   );
 
 const splitOne = ({ first, last }) =>
@@ -89,12 +89,12 @@ const balance = () =>
     title: "Balance the nodes",
     verb: "Start",
     done,
-    text: "Replicas are moved, one at a time, until the nodes have about as much. That can be paused.",
+    text: "Moves replicas one at a time until the nodes are balanced. You can pause between moves.",
     preview: async () => {
       const state = await ask("GET", "shards");
-      if (state.lacks_room) throw { message: "nothing can move", help: "no disk has the room" };
-      if (state.awaits_node) throw { message: "nothing can move", help: "a node is away or drained" };
-      if (!state.moves.length) throw { message: "nothing would move", help: "the nodes have about as much" };
+      if (state.lacks_room) throw { message: "nothing can move", help: "no target node has enough disk space" };
+      if (state.awaits_node) throw { message: "nothing can move", help: "a node is unreachable or drained" };
+      if (!state.moves.length) throw { message: "nothing would move", help: "the nodes are balanced" };
       return () => plan(state);
     },
     cli: () => cli("cluster balance --start"),
@@ -106,7 +106,7 @@ const pause = () =>
     title: "Pause balancing",
     verb: "Pause",
     done,
-    text: "The move that is under way is finished.",
+    text: "The current move completes, and no further move starts.",
     cli: () => cli("cluster balance --pause"),
     act: () => ask("DELETE", "shards/balance"),
   });
@@ -117,7 +117,7 @@ function move(shard, takers) {
     title: `Move a replica of slots ${range(shard)}`,
     verb: "Move",
     done,
-    text: "The new replica catches up as a learner, and then takes the place of the old one.",
+    text: "The new replica catches up as a learner, then replaces the old one.",
     fields: [
       { name: "from", label: "From", options: options(shard.voters) },
       { name: "to", label: "To", options: options(takers) },
@@ -129,10 +129,10 @@ function move(shard, takers) {
 
 const cancelMove = () =>
   confirm({
-    title: "Give the move up",
-    verb: "Give up",
+    title: "Cancel the move",
+    verb: "Cancel move",
     done,
-    text: "The new replica is deleted, unless it has caught up already. A balance is paused.",
+    text: "The new replica is deleted unless it has already caught up. Balancing is paused.",
     cli: () => cli("cluster cancel-move"),
     act: () => ask("DELETE", "shards/move"),
   });
@@ -142,7 +142,7 @@ function actions(shard, takers, moving) {
   const offer = (label, onclick) => button(label, onclick, { class: "link", "aria-label": `${label} ${range(shard)}` });
   return [
     moving?.shard === shard.first
-      ? offer("Give up", cancelMove)
+      ? offer("Cancel move", cancelMove)
       : isSplit() && others.length > 0 && offer("Move", () => move(shard, others)),
     shard.first < shard.last && offer("Split", () => splitOne(shard)),
   ];
@@ -151,9 +151,9 @@ function actions(shard, takers, moving) {
 function bar(all) {
   const part = (shard) => {
     const width = (100 * (shard.last + 1 - shard.first)) / SLOTS;
-    const leader = shard.leader == null ? "nobody" : `node ${shard.leader}`;
+    const leader = shard.leader == null ? "no leader" : `node ${shard.leader}`;
     const { class: tone, style = "" } = colour(shard.leader);
-    const title = `Slots ${range(shard)}, led by ${leader}`;
+    const title = `Slots ${range(shard)}: ${leader}`;
     return h("span", { class: tone, style: `width: ${width}%; ${style}`, title }, width > 6 && leader);
   };
   return h("div.reigns.slots", { role: "img", "aria-label": "The slots by leader, as in the table" }, all.map(part));
@@ -161,7 +161,7 @@ function bar(all) {
 
 function activity({ is_steady, splits, is_balancing, leaving, moving, moves }) {
   const all = [
-    splits.length > 0 && `${plural(splits.length, "split")} to come`,
+    splits.length > 0 && `${plural(splits.length, "split")} pending`,
     is_balancing && `balancing: ${plural(moves.length, "move")} left`,
     moving && `slots from ${moving.shard} are moving`,
     ...leaving.map((id) => `node ${id} is leaving`),
@@ -181,8 +181,8 @@ function slots(state, { members }) {
     ["Learners", (it) => list(it.learners)],
     ["Keys", (it) => count(it.keys), "number"],
     ["Size", (it) => bytes(it.bytes), "number"],
-    ["Requests a second", (it) => rate(it.requests_per_s), "number"],
-    ["Going on", (it) => capital(it.doing ?? "–"), "text"],
+    ["Requests/s", (it) => rate(it.requests_per_s), "number"],
+    ["Activity", (it) => capital(it.doing ?? "–"), "text"],
     ["Actions", (it) => actions(it, takers, state.moving), "actions"],
   ];
   return card(
@@ -200,15 +200,15 @@ function nodes({ shards, is_balancing }, { members }) {
     return { id, state, held, leads: held.filter((it) => it.leader === id).length };
   });
   return card(
-    "At each node",
+    "Distribution by node",
     isSplit() && (is_balancing ? button("Pause balancing", pause) : button("Balance", balance)),
     table(
-      "Shards at each node",
+      "Shards by node",
       [
         ["Node", (it) => marked(it.id)],
         ["State", (it) => badge(it.state, toneOf(it.state))],
         meters("Replicas", rows, (it) => it.held.length, count),
-        meters("Leaderships", rows, (it) => it.leads, count),
+        meters("Leaders", rows, (it) => it.leads, count),
         meters("Size", rows, (it) => sum(it.held, (shard) => shard.bytes), bytes),
       ],
       rows,
@@ -220,7 +220,7 @@ function nodes({ shards, is_balancing }, { members }) {
 export const ofSystemShard = (what) =>
   isSplit() &&
   note(
-    `${what} are those of the system shard, which has no keys. The keys are in the `,
+    `${what} refer to the system shard, which holds cluster metadata. Keys are stored in the data `,
     h("a", { href: "#shards" }, "shards"),
     ".",
   );

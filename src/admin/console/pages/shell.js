@@ -82,7 +82,7 @@ function enter() {
     const text = printed(answer);
     Object.assign(entry, {
       isError: Boolean(answer?.error),
-      text: text.length > LETTERS_MAX ? `${text.slice(0, LETTERS_MAX)}\n(cut)` : text,
+      text: text.length > LETTERS_MAX ? `${text.slice(0, LETTERS_MAX)}\n(truncated)` : text,
     });
     redraw();
   });
@@ -122,7 +122,7 @@ function help(all) {
       "div.tools",
       others.map((it) => button(code(it), choose(it))),
     ),
-    !name && !others.length && empty("Begin to type a command. Tab completes it, ↑ and ↓ bring back earlier ones."),
+    !name && !others.length && empty("Type a command. Press Tab to complete it, or ↑ and ↓ for history."),
   ];
 }
 

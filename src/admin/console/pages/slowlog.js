@@ -16,8 +16,8 @@ const shape = ({ words: [command, first = ""] }) =>
 
 const reset = ({ members }) =>
   confirmCommands({
-    title: "Empty the slow logs of all nodes",
-    verb: "Empty",
+    title: "Clear the slow logs of all nodes",
+    verb: "Clear",
     done: () => log.expire(),
     commands: () => [["SLOWLOG", "RESET"]],
     options: { members: members.filter(answers).map((it) => it.id) },
@@ -30,15 +30,15 @@ function page(view, { rows, failures }) {
   return [
     failures.slice(0, 3).map(problem),
     card(
-      "By shape",
+      "By pattern",
       null,
       table(
-        "Shapes",
+        "Patterns",
         [
-          ["Shape", (all) => shape(all[0]), "data"],
+          ["Pattern", (all) => shape(all[0]), "data"],
           ["Requests", (all) => count(all.length), "number"],
           ["Slowest", (all) => micros(most(all, (it) => it.took)), "number"],
-          meters("Time in all", shapes, time, micros),
+          meters("Total time", shapes, time, micros),
         ],
         shapes,
         nothing,
@@ -46,13 +46,13 @@ function page(view, { rows, failures }) {
     ),
     card(
       "Newest first",
-      button("Empty", () => reset(view)),
+      button("Clear", () => reset(view)),
       table(
         "Slow requests",
         [
-          ["When", (it) => moment(1000 * it.time)],
+          ["Time", (it) => moment(1000 * it.time)],
           ["Node", (it) => it.node, "number"],
-          ["Took", (it) => micros(it.took), "number"],
+          ["Duration", (it) => micros(it.took), "number"],
           ["Request", (it) => line(...it.words).slice(0, 300), "data"],
           ["Client", (it) => code(it.client)],
         ],

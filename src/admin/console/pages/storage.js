@@ -17,9 +17,9 @@ const amplification = ({ write_amplification: it }) => (it == null ? "–" : `${
 
 const snapshot = (node) =>
   confirm({
-    title: `Take a snapshot at node ${node}`,
-    verb: "Take",
-    text: "Nodes take snapshots by themselves, and then drop the log that they no longer need.",
+    title: `Take a snapshot on node ${node}`,
+    verb: "Take snapshot",
+    text: "Nodes also take snapshots automatically, then purge the log entries that they no longer need.",
     cli: () => cli("cluster snapshot"),
     act: () => ask("POST", "snapshot"),
     done: () => stats.expire(),
@@ -33,7 +33,7 @@ function raftLog({ id, log, counters }, view) {
     ["not applied", log.last_index - log.applied_index],
   ];
   return card(
-    "Entries of the log",
+    "Raft log entries",
     id === view.node && button("Take a snapshot", () => snapshot(id)),
     stacked(
       parts.map(([label, entries]) => [label, Math.max(entries, 0)]),
@@ -42,7 +42,7 @@ function raftLog({ id, log, counters }, view) {
     table(
       "Log",
       [
-        ["What", ([what]) => what],
+        ["Position", ([what]) => what],
         ["Index", ([, index]) => count(index), "number"],
       ],
       [
@@ -53,7 +53,7 @@ function raftLog({ id, log, counters }, view) {
       ],
     ),
     note(
-      `${plural(counters.snapshots_taken, "snapshot")} taken and ${count(counters.snapshots_received)} received since the start.`,
+      `${plural(counters.snapshots_taken, "snapshot")} taken and ${count(counters.snapshots_received)} received since startup.`,
     ),
   );
 }
@@ -63,7 +63,7 @@ function page(view, nodes) {
   const { storage } = node;
   const levels = storage.levels.map((it, level) => ({ ...it, level }));
   return [
-    ofSystemShard("Levels, compactions, stalls and the entries of the log"),
+    ofSystemShard("Raft log entries and indexes"),
     h(
       "div.tools",
       nodeSelect(nodes, node.id, (id) => (chosen = id)),
@@ -72,9 +72,9 @@ function page(view, nodes) {
       ["Files", bytes(storage.file_bytes), `${bytes(storage.unflushed_bytes)} unflushed`],
       ["Log", bytes(node.log.bytes), `${count(node.log.last_index - node.log.purged_index)} entries`],
       ["Cache hits", hits(storage), `${bytes(storage.cache_bytes)} cached`],
-      ["Write amplification", amplification(storage), "of what is flushed"],
-      ["To be compacted", bytes(storage.pending_compaction_bytes), `${count(storage.running_compactions)} running`],
-      ["Stalls", count(storage.stalls), "since the start"],
+      ["Write amplification", amplification(storage), "bytes written per byte flushed"],
+      ["Pending compaction", bytes(storage.pending_compaction_bytes), `${count(storage.running_compactions)} running`],
+      ["Stalls", count(storage.stalls), "since startup"],
     ),
     columns(
       card(
@@ -88,7 +88,7 @@ function page(view, nodes) {
             meters("Size", levels, (it) => it.bytes, bytes),
           ],
           levels,
-          "Not known.",
+          "No data.",
         ),
       ),
       raftLog(node, view),
@@ -104,7 +104,7 @@ function page(view, nodes) {
           meters("Log", nodes, (it) => it.log.bytes, bytes),
           ["Cache hits", (it) => hits(it.storage), "number"],
           ["Amplification", (it) => amplification(it.storage), "number"],
-          ["To be compacted", (it) => bytes(it.storage.pending_compaction_bytes), "number"],
+          ["Pending compaction", (it) => bytes(it.storage.pending_compaction_bytes), "number"],
           ["Stalls", (it) => count(it.storage.stalls), "number"],
         ],
         nodes,

@@ -58,7 +58,7 @@ function ring({ leader, term, members }) {
       most(placed, (it) => it.radius),
       100,
     ) + (isFew ? 62 : 24);
-  const label = `${from ? `Node ${leader} leads in term ${term}` : "Nobody leads"}; the table beside it has all members`;
+  const label = `${from ? `Node ${leader} leads in term ${term}` : "No leader"}; the Replication table lists all members`;
   return h(
     "svg.ring",
     {
@@ -83,7 +83,7 @@ function node({ id, role, state, resp, x, y }, isFew) {
     h("title", `Node ${id}: ${role}, ${state} ${resp ?? ""}`),
     h("circle", { r: isFew ? 40 : 16 }),
     h("text.id", { y: isFew ? 4 : 4.5 }, id),
-    isFew && h("text", { y: 21 }, state === "healthy" ? role : state.replace("_", " ").replace("unreachable", "away")),
+    isFew && h("text", { y: 21 }, state === "healthy" ? role : state.replace("_", " ").replace("unreachable", "offline")),
     role === "leader" && h("path.crown", { d: CROWN, transform: `translate(0 ${isFew ? -49 : -23})` }),
   );
 }
@@ -101,7 +101,7 @@ function timeline(all) {
     return h(
       "span",
       { class: leader == null ? "bad" : `series-${leaders.indexOf(leader) % 4}`, style: `width: ${width}%` },
-      width > 6 && (leader == null ? "nobody" : `node ${leader}`),
+      width > 6 && (leader == null ? "no leader" : `node ${leader}`),
     );
   };
   const steps = Math.ceil((end - start) / 1000);
@@ -115,7 +115,7 @@ function timeline(all) {
       max: steps,
       value,
       oninput,
-      "aria-label": "Moment",
+      "aria-label": "Point in time",
       "aria-valuetext": moment == null ? "now" : clock(moment),
     }),
     h("p", h("span", clock(start)), h("span", "now")),
@@ -141,7 +141,7 @@ function replication({ node, members }) {
     "Replication",
     moment == null ? [...always, ...ofNow] : always,
     members,
-    "Nothing is known of that time.",
+    "No data for that time.",
   );
 }
 
@@ -153,7 +153,7 @@ function view(present) {
   return [
     ofSystemShard("Leaders, terms and lag"),
     card(
-      "Leaders of the last hour",
+      "Leaders in the last hour",
       moment == null ? badge("live", "good") : button("Back to now", () => (moment = null)),
       when(events, timeline),
     ),
@@ -164,7 +164,7 @@ function view(present) {
         card("Replication", null, h("div.scroll", replication(shown))),
         card(
           "Events",
-          "choose one to go there",
+          "select a time to see the topology then",
           h(
             "div.scroll",
             when(events, (all) => feed(recent(all), jump)),

@@ -37,7 +37,7 @@ function edit(name) {
     title: name ? `Change ${name}` : "Add a user",
     verb: "Set",
     done,
-    text: "Rules are added to those that the user has. The console needs +info.",
+    text: "These rules are added to the user's existing rules. Console access requires +info.",
     fields: [
       !name && { name: "name", label: "Name", required: true },
       {
@@ -46,7 +46,7 @@ function edit(name) {
         value: name ? "" : "on ~* +@read +info",
         placeholder: "off, ~cache:*, -@dangerous …",
       },
-      { name: "password", label: name ? "A password in place of all others" : "Password", type: "password" },
+      { name: "password", label: name ? "New password (replaces all existing ones)" : "Password", type: "password" },
     ].filter(Boolean),
     commands: (it) => [words(it, word(it.password))],
     cli: (it) => line(...words(it, "PASSWORD")),
@@ -57,7 +57,7 @@ const remove = (name) =>
   confirmCommands({
     title: `Delete ${name}`,
     verb: "Delete",
-    text: "Its connections are closed.",
+    text: "The user's connections will be closed.",
     isDangerous: true,
     done,
     commands: () => [["ACL", "DELUSER", name]],
@@ -69,7 +69,7 @@ const list = (all) =>
     [
       ["User", (it) => it.name, "data"],
       ["State", (it) => badge(it.isOn ? "on" : "off", it.isOn && "good")],
-      ["Passwords", (it) => (it.isOpen ? badge("needs none", "warn") : count(it.passwords))],
+      ["Passwords", (it) => (it.isOpen ? badge("not required", "warn") : count(it.passwords))],
       ["Rules", (it) => it.rights, "data"],
       [
         "Actions",
@@ -107,11 +107,11 @@ const denied = (all) =>
     [
       ["User", (it) => it.username, "data"],
       ["Denied", (it) => `${it.reason} ${it.object}`, "data"],
-      ["Times", (it) => count(it.count), "number"],
-      ["Ago", (it) => seconds(Number(it["age-seconds"].number)), "number"],
+      ["Count", (it) => count(it.count), "number"],
+      ["Age", (it) => seconds(Number(it["age-seconds"].number)), "number"],
     ],
     all,
-    "Nobody was denied anything.",
+    "No denied requests.",
   );
 
 export default {
@@ -119,13 +119,13 @@ export default {
   icon: "M8 7a4 4 0 1 0 8 0a4 4 0 1 0-8 0M4 21a8 7 0 0 1 16 0",
   view: ({ node }) => [
     card(
-      "Users of the cluster",
+      "ACL users",
       button("Add a user", () => edit()),
       when(users, list),
     ),
     columns(
-      card("May a user run this?", "nothing is run", tester()),
-      card(`Denied at node ${node}`, null, when(denials, denied)),
+      card("Check permissions", "the command is not executed", tester()),
+      card(`Denied on node ${node}`, null, when(denials, denied)),
     ),
   ],
 };

@@ -70,7 +70,7 @@ export const TYPES = {
   stream: {
     label: "Stream",
     size: "XLEN",
-    columns: ["Id", "Fields"],
+    columns: ["ID", "Fields"],
     remove: "XDEL",
     read: (key, from = "+") => ["XREVRANGE", key, from, "-", "COUNT", ROWS],
     page: (all) => ({
@@ -88,8 +88,8 @@ export const TYPES = {
     read: (key) => ["JSON.GET", key, "INDENT", "  ", "NEWLINE", "\\n", "SPACE", " "],
     page: (text) => ({ text }),
   },
-  "MBbloom--": { label: "Bloom filter", columns: ["Fact", "Value"], read: (key) => ["BF.INFO", key], page: facts },
-  "CMSk-TYPE": { label: "Count-min sketch", columns: ["Fact", "Value"], read: (key) => ["CMS.INFO", key], page: facts },
+  "MBbloom--": { label: "Bloom filter", columns: ["Field", "Value"], read: (key) => ["BF.INFO", key], page: facts },
+  "CMSk-TYPE": { label: "Count-min sketch", columns: ["Field", "Value"], read: (key) => ["CMS.INFO", key], page: facts },
 };
 
 const isBinary = (word) => word.replaceAll("\\\\", "").includes("\\x");
@@ -154,7 +154,7 @@ export class Value {
           { fields: needs.map((name) => ({ name, label: capital(name) })) },
         ),
       this.offer("Expire", "Set the time to live", (it) => (it.ttl ? ["EXPIRE", key, it.ttl] : ["PERSIST", key]), {
-        fields: [{ name: "ttl", label: "Seconds; none keeps it for ever", type: "number", min: 1 }],
+        fields: [{ name: "ttl", label: "TTL in seconds (leave empty for no expiry)", type: "number", min: 1 }],
       }),
       this.offer(
         "Delete",
@@ -168,7 +168,7 @@ export class Value {
 
   content({ type, size, text, rows, next }) {
     if (!rows) {
-      const cut = size > STRING_BYTES && note(`The first ${bytes(STRING_BYTES)}.`);
+      const cut = size > STRING_BYTES && note(`Showing the first ${bytes(STRING_BYTES)}.`);
       return [h("pre.scroll", { tabindex: 0 }, isBinary(text) ? text : unescaped(text)), cut];
     }
     const remove = ([it]) =>
@@ -187,7 +187,7 @@ export class Value {
           "Elements",
           type.remove ? [...columns, ["Actions", remove, "actions"]] : columns,
           rows,
-          "None on this page.",
+          "No elements on this page.",
           Infinity,
         ),
       ),
@@ -220,7 +220,7 @@ export class Value {
     };
     return card(
       h("code", this.key || '""'),
-      button("Read again", () => this.turnTo(this.from)),
+      button("Refresh", () => this.turnTo(this.from)),
       when(this.source, body),
     );
   }
