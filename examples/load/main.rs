@@ -81,9 +81,6 @@ struct Options {
     /// Stop when the standard input ends, instead of --seconds
     #[arg(long, conflicts_with_all = ["requests", "fill"])]
     until_eof: bool,
-    /// A round trip of so many seconds or more does not count: this process is paused for so long
-    #[arg(long, default_value_t = f64::INFINITY)]
-    pause: f64,
     /// A command that each connection sends first, and that answers OK
     #[arg(long)]
     on_connect: Vec<String>,
@@ -150,7 +147,7 @@ async fn run(options: &Options) -> io::Result<Measured> {
     }
     let workload = Arc::new(Workload::new(options));
     let mut clients: JoinSet<_> =
-        connections.into_iter().map(|it| client(it, workload.clone(), options.pause)).collect();
+        connections.into_iter().map(|it| client(it, workload.clone())).collect();
     let mut all = Measured::new(workload.begin);
     while let Some(measured) = clients.join_next().await {
         all.add(measured??);
@@ -158,11 +155,7 @@ async fn run(options: &Options) -> io::Result<Measured> {
     Ok(all)
 }
 
-async fn client(
-    mut connection: Connection,
-    workload: Arc<Workload>,
-    pause: f64,
-) -> io::Result<Measured> {
+async fn client(mut connection: Connection, workload: Arc<Workload>) -> io::Result<Measured> {
     let mut measured = Measured::new(workload.begin);
     loop {
         let sent = Instant::now();
@@ -170,8 +163,6 @@ async fn client(
             return Ok(measured);
         }
         let answers = timeout(REPLIES_WITHIN, connection.round_trip(&workload)).await??;
-        if sent.elapsed().as_secs_f64() < pause {
-            measured.count(sent, answers);
-        }
+        measured.count(sent, answers);
     }
 }

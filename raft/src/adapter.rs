@@ -260,7 +260,9 @@ impl<S: StateMachine> RaftSnapshotBuilder<Types<S>> for Builder<S> {
             // An error would stop openraft. A snapshot that is no newer than the last one it ignores: no log is
             // purged, and whoever wants one asks again.
             Err(error) if error.kind() == io::ErrorKind::StorageFull && !self.is_needed => {
-                tracing::warn!("no room for a snapshot; the log is kept until there is");
+                tracing::warn!(
+                    "not enough disk space for a snapshot; the Raft log is retained until space is freed"
+                );
                 SnapshotDir::none()
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock && !self.is_needed => {

@@ -283,7 +283,9 @@ impl<S: StateMachine> Consensus<S> {
     /// [`FOUNDER_MAX`]. Once in the life of a shard, on one node.
     pub async fn initialize(&self, members: BTreeMap<NodeId, Node>) -> Result<(), OpenError> {
         if !members.keys().all(|id| (1..=FOUNDER_MAX).contains(id)) {
-            return Err(OpenError::Refused(format!("founders have ids from 1 to {FOUNDER_MAX}")));
+            return Err(OpenError::Refused(format!(
+                "bootstrap nodes must have IDs from 1 to {FOUNDER_MAX}"
+            )));
         }
         match self.0.raft.initialize(members).await {
             Ok(()) => Ok(()),

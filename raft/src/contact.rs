@@ -21,7 +21,7 @@ pub enum Lost {
     #[error("no leader is known")]
     NoLeader,
     /// The leader is silent, or cannot be heard.
-    #[error("nothing was heard of the leader, node {0}, lately")]
+    #[error("no recent contact with the leader, node {0}")]
     LeaderSilent(NodeId),
     /// This node leads, but too few voters follow it.
     #[error("{reachable} of {voters} voters answer: no quorum")]
@@ -32,13 +32,13 @@ pub enum Lost {
         voters: usize,
     },
     /// The leader is heard, but what it sends is not here yet.
-    #[error("the data is on its way to this node")]
+    #[error("this node is still receiving its data")]
     Syncing,
     /// It takes no entries until there is room.
     #[error("the disk of this node is full")]
     DiskFull,
     /// It takes no part until a write of its log has ended.
-    #[error("the disk of this node finishes no write")]
+    #[error("disk writes on this node are stalled")]
     DiskStalled,
 }
 

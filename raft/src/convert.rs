@@ -92,7 +92,7 @@ pub fn membership_in(membership: wire::Membership) -> Result<Membership, Malform
     if configs.is_empty() && nodes.is_empty() {
         return Ok(Membership::default());
     }
-    Membership::new(configs, nodes).map_err(|_| Malformed("a membership that cannot be"))
+    Membership::new(configs, nodes).map_err(|_| Malformed("an invalid membership"))
 }
 
 /// To the wire: an entry. Copies no command.
@@ -198,7 +198,7 @@ mod tests {
         assert_eq!(entry_in(no_id), Err(Malformed("an entry without a log id")));
         let stranger =
             wire::Membership { configs: vec![wire::NodeSet { ids: vec![1] }], members: vec![] };
-        assert_eq!(membership_in(stranger), Err(Malformed("a membership that cannot be")));
+        assert_eq!(membership_in(stranger), Err(Malformed("an invalid membership")));
         assert_eq!(required_vote(&None), Err(Malformed("no vote")));
     }
 }

@@ -18,13 +18,13 @@ pub enum OpenError {
         source: io::Error,
     },
     /// The settings contradict each other.
-    #[error("settings of consensus: {0}")]
+    #[error("invalid Raft settings: {0}")]
     Options(#[from] openraft::ConfigError),
     /// The log or the state machine refused.
     #[error("consensus did not start: {0}")]
     Refused(String),
     /// The shard has members already.
-    #[error("this shard was founded before")]
+    #[error("this shard is already bootstrapped")]
     Founded,
     /// Not in time.
     #[error("not recovered within {0:?}")]

@@ -42,7 +42,7 @@ pub(crate) async fn greet(
     let known = speakers.last(target);
     let reply = client.greet(greeting(sender, target, known, false)).await?.into_inner();
     speakers.answer_to(reply.unknown, target).map_err(Status::failed_precondition)?;
-    let meanwhile = || Status::unavailable("another process has greeted meanwhile");
+    let meanwhile = || Status::unavailable("another process has connected with the same node ID");
     let start = Some(reply.start).filter(|start| *start > 0).ok_or_else(meanwhile)?;
     match speakers.hear(target, start, move |last| last == known).await? {
         Verdict::Accepted => Ok(()),
@@ -142,9 +142,8 @@ async fn leave_if_told<S: StateMachine>(inner: Weak<Inner<S>>) {
     tracing::error!(
         node = inner.node(),
         by,
-        "another process has spoken for this node, and what it has promised is not known here: this \
-         data directory is a copy or out of date, or a copy of it was started; this node takes part \
-         no more"
+        "another process has used this node's identity: this data directory is a copy or out of \
+             date, or a copy of it was started; this node no longer participates in the cluster"
     );
     Consensus(Arc::clone(&inner)).expect_end();
     // Whoever asked has gone on without an answer.

@@ -134,7 +134,7 @@ async fn house<S: StateMachine>(inner: Weak<Inner<S>>, growth: Arc<Growth>) {
             // Boxed, or each shard would hold room for it all the time.
             && let Err(error) = Box::pin(inner.settle()).await
         {
-            tracing::info!(%error, "an unfinished change of voters stays for now");
+            tracing::info!(%error, "cannot complete a pending membership change yet");
         }
         behind = look_at_applying(Consensus(inner), behind).await;
     }

@@ -203,7 +203,7 @@ impl<S: StateMachine> Inner<S> {
         if membership.log_id() != metrics.committed_membership_config.log_id() {
             return Err(MembershipError::InProgress);
         }
-        tracing::info!(shard = %self.shard(), "an unfinished change of voters is completed");
+        tracing::info!(shard = %self.shard(), "completing a pending membership change");
         let nothing = ChangeMembers::AddVoterIds(BTreeSet::new());
         // The log does not tell a demotion from a removal. A removal can be asked for again, but not undone.
         let may_be_demotion = self.shard() == crate::ShardId::SYSTEM;
@@ -243,7 +243,7 @@ impl<S: StateMachine> Inner<S> {
         let earlier = self.gives_way(&metrics, &node)?;
         let add = ChangeMembers::AddNodes([(id, node)].into());
         let Some(earlier) = earlier else { return self.change(stored, add, true).await };
-        tracing::info!(shard = %self.shard(), earlier, id, "a learner that is not there gives way");
+        tracing::info!(shard = %self.shard(), earlier, id, "replacing an unreachable learner");
         let remove = ChangeMembers::RemoveNodes([earlier].into());
         self.change(stored, ChangeMembers::Batch(vec![remove, add]), true).await
     }

@@ -194,10 +194,11 @@ impl Client {
         let client = self.connected::<S>()?;
         let greeted = greet(&self.sender, client, self.target);
         let greeted = tokio::time::timeout(limit, greeted).await;
-        let greeted = greeted.map_err(|_| unreachable::<S>(&"no answer to a greeting"))?;
+        let greeted = greeted.map_err(|_| unreachable::<S>(&"the peer handshake timed out"))?;
         greeted.map_err(|status| failed::<S>(&status))?;
         let route = self.sender.route(self.target);
-        route.ok_or_else(|| unreachable::<S>(&"another process speaks for this node since"))
+        route
+            .ok_or_else(|| unreachable::<S>(&"another process has taken over this node's identity"))
     }
 
     /// One call, within the time openraft gives it.
@@ -348,7 +349,7 @@ fn append_result<S: StateMachine>(
         }
         Some(Outcome::HigherVote(vote)) => Ok(Err(AppendError::HigherVote(vote_in(&vote)))),
         Some(Outcome::Refused(why)) => Err(unreachable::<S>(&why)),
-        None => Err(unreachable::<S>(&"an append was answered with nothing")),
+        None => Err(unreachable::<S>(&"empty response to an append request")),
     }
 }
 

@@ -99,7 +99,7 @@ impl Pool {
     fn add_thread(self: Arc<Self>) {
         let thread = thread::Builder::new().name("apply".into()).stack_size(STACK_BYTES);
         if let Err(error) = thread.spawn(move || self.run()) {
-            stop_the_process()(&format!("no thread can be started: {error}"));
+            stop_the_process()(&format!("cannot start a thread: {error}"));
         }
     }
 

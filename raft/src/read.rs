@@ -38,7 +38,7 @@ pub enum ReadError {
     #[error("this node lags behind")]
     Timeout,
     /// Too many reads wait already.
-    #[error("too many reads wait")]
+    #[error("too many reads are waiting (raft.reads_max)")]
     Busy,
     /// This node is shutting down.
     #[error("consensus has stopped")]

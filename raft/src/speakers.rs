@@ -147,12 +147,12 @@ impl Speakers {
             return Ok(());
         }
         self.answer_to(route.target_start, route.source)?;
-        Err("this process has to be greeted first".into())
+        Err("a peer handshake is required first".into())
     }
 
     /// Whether this process may speak for its node, as far as it knows.
     pub(crate) fn may_speak(&self) -> Result<(), String> {
-        let superseded = || "another process speaks for this node since".to_owned();
+        let superseded = || "another process has taken over this node's identity".to_owned();
         self.own().map(drop).ok_or_else(superseded)
     }
 
@@ -186,8 +186,7 @@ impl Speakers {
         if self.0.doubles.lock().insert(member, start) != Some(start) {
             tracing::error!(
                 member,
-                "a process was refused that speaks for this member without knowing what it has \
-                 promised last: two data directories have the same identity"
+                "rejected a process with outdated state for this member: two data directories have the same identity"
             );
         }
     }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::log_disk::{Driven, MemoryDisk, Model, Step, open, small_options};
+use crate::shard::support::eventually;
 use bytes::Bytes;
 use raft::log::WalOptions;
 use raft::types::{Command, Entry, LeaderId, LogId, Payload};
@@ -96,7 +97,8 @@ async fn life(
     let mut shard = Driven::new(log, model);
     if end == End::Torn {
         // Until the files that were made at the start are synced.
-        tokio::time::sleep(Duration::from_millis(50)).await;
+        let spares = small_options().segments_spare;
+        eventually("the spare segments", || wal.stats().spares >= spares).await;
         disk.fail_syncs();
     }
     let entries = indexes.map(|index| Entry {

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::log_disk::{C, Driven, MemoryDisk, Model, Step, open, small_options};
+use crate::shard::support::eventually;
 use bytes::Bytes;
 use openraft::storage::RaftLogStorage;
 use raft::ShardId;
@@ -201,12 +202,7 @@ async fn a_failed_sync_is_fatal() {
     assert!(shard.step(Step::Append(vec![entry(3, 10)])).await.is_err());
     assert!(RaftLogStorage::<C>::save_vote(&mut shard.log, &Vote::new(2, 1)).await.is_err());
     // Whoever waits for the sync may hear of its failure before the node is told.
-    for _ in 0..500 {
-        if told.load(Ordering::SeqCst) > 0 {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    eventually("the fault report", || told.load(Ordering::SeqCst) > 0).await;
     assert_eq!(told.load(Ordering::SeqCst), 1);
     wal.close();
 }
@@ -218,11 +214,12 @@ async fn a_write_in_place_outlives_a_full_disk() {
     let (wal, _) = Wal::open_on(Arc::new(disk.clone()), options).expect("opens");
     let mut shard = Driven::new(wal.shard(ShardId(0), None), Model::default());
     shard.step(Step::Append(vec![entry(1, 10)])).await.expect("appended");
+    shard.settle().await;
     // Until the thread is idle: every other step is written in place.
     tokio::time::sleep(moment).await;
     disk.set_full(true);
     shard.step(Step::Append(vec![entry(2, 10)])).await.expect("queued");
-    tokio::time::sleep(moment).await;
+    eventually("the log to wait for disk space", || wal.awaits_room()).await;
     assert!(shard.log.flushed().index() < Some(2));
     disk.set_full(false);
     shard.log.flushed().reached(2).await.expect("flushed");

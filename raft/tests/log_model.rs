@@ -1,9 +1,9 @@
 //! The log against a model: any steps on any shards, with restarts in between.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use crate::log_disk::{C, Driven, MemoryDisk, Step, open, small_options};
+use crate::shard::support::eventually;
 use bytes::Bytes;
 use openraft::storage::{RaftLogReader, RaftLogStorage};
 use parking_lot::Mutex;
@@ -186,15 +186,8 @@ async fn idle_beside_busy(idle_entries: u64, segments_max: usize) {
             shards[0].step(Step::Purge(id(1, index - 5))).await.expect("done");
         }
     }
-    let mut stats = wal.stats();
-    for _ in 0..200 {
-        if stats.segments <= segments_max {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-        stats = wal.stats();
-    }
-    assert!(stats.segments <= segments_max && stats.copied_bytes > 0, "{stats:?}");
+    eventually("old segments to be freed", || wal.stats().segments <= segments_max).await;
+    assert!(wal.stats().copied_bytes > 0, "{:?}", wal.stats());
     shards[1].check().await;
     wal.close();
     let (_wal, logs) = open(&disk, small_options(), 2).await.expect("opens");
@@ -212,12 +205,7 @@ async fn the_files_of_a_long_purge_are_all_removed() {
     let files = || raft::log::Disk::list(&disk).expect("lists").len();
     assert!(files() > 30);
     shard.step(Step::Purge(id(1, 1000))).await.expect("done");
-    let removed = async {
-        while files() > 5 {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(30), removed).await.expect("they are removed");
+    eventually("the files to be removed", || files() <= 5).await;
 }
 
 /// Records queue up faster than files are made: they must fill the files that come, not waste them.

@@ -12,9 +12,9 @@ pub fn fatal(error: &dyn std::fmt::Display) -> ! {
         std::thread::sleep(TELLING_MAX);
         std::process::abort()
     });
-    tracing::error!(%error, "a fault; this node stops");
+    tracing::error!(%error, "fatal error; this node stops");
     // Not `eprintln!`, which panics on a full disk: only this thread would end.
-    let help = "this node has stopped so as not to answer wrongly";
+    let help = "this node stopped to avoid returning incorrect results";
     let _ = writeln!(std::io::stderr(), "error: {error}\nhelp: {help}");
     std::process::abort()
 }

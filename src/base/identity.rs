@@ -111,10 +111,10 @@ pub enum DataError {
     #[error("{0}: damaged; restore the directory, or empty it and join the cluster again")]
     Damaged(PathBuf),
     /// A part of what a node wrote is gone.
-    #[error("{0}: missing, and this node has lived with it")]
+    #[error("{0}: missing from this node's existing data directory")]
     Missing(PathBuf),
     /// It was copied from elsewhere.
-    #[error("{0}: a copy of the directory in which this node has lived")]
+    #[error("{0}: a copy of this node's original data directory")]
     Copied(PathBuf),
     /// There are files, but no node wrote them.
     #[error("{0}: not empty and not a data directory of Talus")]

@@ -10,3 +10,6 @@ pub mod telemetry;
 pub mod tls;
 #[doc(hidden)]
 pub mod units;
+
+#[doc(hidden)]
+pub use throttle::BACKGROUND_IO;

@@ -59,7 +59,7 @@ impl JoinError {
     /// What can be done about it.
     pub fn help(&self) -> &'static str {
         match self {
-            Self::Refused(_) => "a member that is gone: talus cluster remove ID",
+            Self::Refused(_) => "to remove a permanently lost member: talus cluster remove ID",
             Self::Password(_) => "set node.peer_password, or server.password on all nodes",
             Self::Stranger(_) => {
                 "all nodes need the same raft.secret_file, or tls.cluster and valid \
@@ -141,7 +141,9 @@ async fn request(stream: &mut dyn Wire, words: &[&str]) -> io::Result<Reply> {
             return Ok(reply);
         }
     }
-    Err(io::Error::other("the server closed; if that is a port of TLS, set tls.replication"))
+    Err(io::Error::other(
+        "the server closed the connection; if that is a TLS port, set tls.replication",
+    ))
 }
 
 fn is_about_password(error: &ReplyError) -> bool {

@@ -116,11 +116,11 @@ group! {
         busy_replied,
         /// Writes whose outcome was not known in time
         uncertain_replied,
-        /// Requests refused for want of a quorum
+        /// Requests rejected because there was no quorum
         cluster_down_replied,
-        /// Requests passed on to the leader
+        /// Requests forwarded to the leader
         requests_forwarded,
-        /// Connections that went on at other threads because this node got or lost company
+        /// Connections moved between client threads and the Raft thread
         connections_moved,
         /// Bytes read from clients
         net_input_bytes,
@@ -128,13 +128,13 @@ group! {
         net_output_bytes,
         /// Bytes of log, heartbeats and snapshots received from leaders
         replication_input_bytes,
-        /// Bytes of them sent to members
+        /// Bytes of log, heartbeats and snapshots sent to members
         replication_output_bytes,
-        /// Reads from the sockets of clients
+        /// Reads from client sockets
         net_reads,
-        /// Writes to them
+        /// Writes to client sockets
         net_writes,
-        /// Reads that took long, hence read a snapshot
+        /// Long reads that ran on a snapshot
         long_reads,
         /// Keys that this node has evicted as the leader
         evicted_keys,
@@ -150,9 +150,9 @@ group! {
         entries_proposed,
         /// Snapshots sent to members and installed there
         sync_full,
-        /// Times a member took up the log of this node where it had left off
+        /// Times a member resumed replication from this node's log
         sync_partial_ok,
-        /// Times a member lacked log that is gone, and was offered a snapshot
+        /// Times a member needed purged log entries and was offered a snapshot
         sync_partial_err,
         /// Snapshots taken by this node
         snapshots_taken,
@@ -160,12 +160,11 @@ group! {
         snapshots_received,
         /// Slots that this node, as the leader, has found equal on all members
         slots_verified,
-        /// Times it has found that replicas differ
+        /// Verifications in which this node found diverged replicas
         verifications_failed,
         /// Changes of leader seen
         leader_changes,
-        /// Messages of PUBLISH that another node was not sent, counted for each node, and changes of keys whose
-        /// events found no room
+        /// Dropped PUBLISH messages, counted per destination node, and dropped keyspace notifications
         messages_lost,
     }
 }

@@ -13,7 +13,8 @@ mod lifecycle;
 mod maintenance;
 mod membership;
 mod migration;
-mod shards;
+#[doc(hidden)]
+pub mod shards;
 pub mod startup;
 
 use std::net::SocketAddr;
@@ -38,7 +39,7 @@ use talus_server::{Control, FirstUsers, Server};
 use api::backend;
 use lifecycle::parts::Parts;
 use lifecycle::{control, status, supervisor};
-use maintenance::{disk, events, evict, level, reclaim, row_price, verify};
+use maintenance::{background_io, disk, events, evict, level, reclaim, row_price, verify};
 use membership::{join, objection, priority, recovery, removal};
 pub use shards::rules;
 
@@ -62,7 +63,7 @@ pub fn run(live: Live, original_is_gone: bool, book: Router) -> Result<(), Failu
         .map_err(|error| Failure::new(format!("cannot start threads: {error}")))?;
     runtime.block_on(async {
         logging::start(&live)
-            .map_err(|error| Failure::new(format!("cannot start the log for people: {error}")))?;
+            .map_err(|error| Failure::new(format!("cannot start logging (log.file): {error}")))?;
         provide_files(&live)?;
         serve(live, original_is_gone, book).await
     })
@@ -75,7 +76,7 @@ fn provide_files(live: &Live) -> Result<(), Failure> {
     let needed = config.own_files() + u64::from(CLIENTS_MIN.min(wanted));
     if fit < CLIENTS_MIN.min(wanted) {
         return Err(Failure::new(format!(
-            "this node needs {needed} open files and may not have them"
+            "this node needs {needed} open files, which exceeds the process limit"
         ))
         .help(format!("raise the hard limit: ulimit -Hn {needed}, or more for more clients")));
     }
@@ -101,6 +102,7 @@ async fn serve(live: Live, original_is_gone: bool, book: Router) -> Result<(), F
     let sockets = Sockets::bind(&config)?;
     let data = DataDir::open(config.node.data_dir.as_ref()).map_err(data_failure)?;
     disk::release_reserve_if_needed(&config, false);
+    background_io::start(live.clone());
     let mut telemetry = Metrics::new(talus_commands::names());
     telemetry.tracer = tracer;
     let telemetry = Arc::new(telemetry);
@@ -109,7 +111,7 @@ async fn serve(live: Live, original_is_gone: bool, book: Router) -> Result<(), F
         Parts::start(live.clone(), Arc::clone(&tls), Arc::clone(&telemetry), data, sockets.rpc)?;
     // Before anything is waited for: the first process of a container is not ended by signals that it does not heed.
     let mut signals = control::Signals::listen()
-        .map_err(|error| Failure::new(format!("cannot listen to signals: {error}")))?;
+        .map_err(|error| Failure::new(format!("cannot install signal handlers: {error}")))?;
     let advertised = if config.advertises_tls() { &sockets.tls } else { &sockets.resp };
     let life = tokio::select! {
         life = parts.life(original_is_gone, advertised) => life?,
@@ -199,7 +201,7 @@ async fn serve_http(
         let _ = stopped.wait_for(|stop| *stop).await;
     };
     if let Err(error) = talus_admin::serve(listener, tls, backend, book, limits, stop).await {
-        tracing::error!(%error, "HTTP is no longer served");
+        tracing::error!(%error, "the HTTP server has stopped");
     }
 }
 
@@ -270,7 +272,7 @@ fn bind_all(
 fn bind_one(address: SocketAddr, backlog: u32) -> Result<TcpListener, Failure> {
     talus_server::bind(address, backlog).and_then(TcpListener::from_std).map_err(|error| {
         Failure::new(format!("cannot listen on {address}: {error}"))
-            .help("stop what uses the port, or choose another with --port")
+            .help("stop the process that uses the port, or choose another with --port")
     })
 }
 

@@ -78,55 +78,57 @@ macro_rules! rows {
 }
 
 const ROWS: &[Row] = rows! { node:
-    /// Always 1; its labels tell what runs
+    /// Always 1; the labels identify the build
     Gauge build_info["version", "redis_version", "os", "arch"] = vec![build()];
-    /// Always 1; its labels tell who this node is
+    /// Always 1; the labels identify the node and its cluster
     Gauge node_info["node", "cluster_id", "cluster_name"] = vec![identity(&node.replica)];
-    /// Time since the start
+    /// Time since the process started
     Gauge uptime_seconds = node.server.started.elapsed().as_secs_f64();
     /// Feature level of the log
     Gauge feature_level = u64::from(node.replica.level());
-    /// The highest one that this version knows
+    /// Highest feature level that this version supports
     Gauge feature_level_known = u64::from(feature_level());
-    /// 1 while clients should be sent here, as /health/ready says
+    /// 1 if the node is ready for clients, as reported by /health/ready
     Gauge ready = node.server.shards.load().readiness().is_ok();
     /// 1 while this node is drained
     Gauge drained = node.replica.is_drained();
-    /// 1 if its data differs from the majority's
+    /// 1 if this node's data differs from the majority's
     Gauge diverged = node.replica.marked().marks.diverged.is_some();
-    /// How far its clock is ahead of the majority's
+    /// Offset of this node's clock from the majority's; positive if ahead
     Gauge clock_skew_seconds = seconds(node.replica.consensus.agreed_time_ms(), wall_clock_ms());
-    /// 1 if its certificate has expired, or will within two weeks
+    /// 1 if the node's certificate has expired or expires within two weeks
     Gauge certificate_expiring = node.server.tls.expires_soon();
 
-    /// Processor time, in the kernel or outside of it
+    /// CPU time in system and user mode
     Counter cpu_seconds["mode"] = cpu();
-    /// Bytes that are allocated
+    /// Allocated heap memory
     Gauge memory_allocated_bytes = Allocator::now().allocated;
-    /// Bytes of the process that are in RAM
+    /// Resident memory of the process
     Gauge memory_resident_bytes = process::resident_bytes();
-    /// Bytes that the machine or its control group allows
+    /// Memory limit of the host or cgroup
     Gauge memory_limit_bytes = node.server.config.memory().map(|memory| memory.bytes);
     /// Size of the disk that holds the data
     Gauge disk_bytes = node.disk.map(|disk| disk.bytes);
-    /// What is free of it
+    /// Free space on the data disk
     Gauge disk_free_bytes = node.disk.map(|disk| disk.free_bytes);
-    /// 1 while too little is free (storage.disk_free_min)
+    /// 1 while disk space is low (storage.disk_free_min)
     Gauge disk_full = node.replica.consensus.room() != Room::Enough;
+    /// Time that background jobs were paused by storage.background_io_percent, summed over all jobs
+    Counter background_io_throttled_seconds = talus_base::BACKGROUND_IO.throttled().as_secs_f64();
 
     /// Clients connected
     Gauge clients_connected = node.server.clients.len();
-    /// How many may be
+    /// Maximum number of client connections
     Gauge clients_max = u64::from(node.config.server.clients_max);
     /// Clients that wait in a blocking command or a pause
     Gauge clients_blocked = node.server.blocked_clients();
     /// Clients that have subscribed to channels
     Gauge subscribers = node.server.pubsub.clients();
-    /// Bytes of writes of this node's clients that wait or are unanswered
+    /// Bytes of queued or in-flight writes from this node's clients
     Gauge pending_write_bytes = node.server.shards.load().waiting_bytes();
     /// Requests that were slow enough for SLOWLOG
     Counter slow_requests = node.server.slowlog.count();
-    /// Spans of traces that have not reached the collector
+    /// Trace spans that did not reach the collector
     Counter spans_lost = node.server.telemetry.tracer.as_ref().map(|tracer| tracer.lost());
 
     /// Current term
@@ -135,13 +137,13 @@ const ROWS: &[Row] = rows! { node:
     Gauge raft_leads = node.status.is_leader();
     /// 1 if there is a leader
     Gauge raft_leader_known = node.status.leader.is_some();
-    /// 1 with a vote
+    /// 1 if this node is a voter
     Gauge raft_votes = node.status.voters.contains(&node.status.node);
-    /// Members with a vote
+    /// Number of voters
     Gauge raft_voters = node.status.voters.len();
-    /// Members without
+    /// Number of learners
     Gauge raft_learners = node.status.learners.len();
-    /// Its priority as a leader; 0 is to lead only if nobody else can
+    /// Leader election priority; with 0 the node leads only if no other can
     Gauge raft_priority = u64::from(node.replica.consensus.priority_of(node.status.node));
     /// Last index of the log
     Gauge raft_last_log_index = node.status.last_log;
@@ -153,49 +155,49 @@ const ROWS: &[Row] = rows! { node:
     Gauge raft_snapshot_index = node.status.snapshot;
     /// Last index removed from the log
     Gauge raft_purged_index = node.status.purged;
-    /// Entries that a member's log lacks; on the leader
+    /// Replication lag of each member in log entries; reported by the leader
     Gauge raft_member_lag_entries["member"] = lags(&node.status);
-    /// Time since a member has answered; on the leader
+    /// Time since each member last responded; reported by the leader
     Gauge raft_member_silence_seconds["member"] = silences(node);
 
-    /// Slots of each shard that has a replica here; the label is the first of them
+    /// Number of slots in each local shard; the label is its first slot
     Gauge shard_slots["shard"] = node.by_shard(|it| it.replica.current.load().slots().len() as u64);
-    /// About how large its data is
+    /// Estimated data size of the shard
     Gauge shard_data_bytes["shard"] = node.by_shard(|it| it.route.data_bytes());
-    /// Requests of this node's clients for a shard, also for one without a replica here
+    /// Requests from this node's clients per shard, including shards without a local replica
     Counter shard_requests["shard"] = requests(&node.server.shards.load().routes());
     /// Current term of a shard
     Gauge shard_term["shard"] = node.by_shard(|it| it.status.term);
-    /// 1 on its leader
+    /// 1 if this node leads the shard
     Gauge shard_leads["shard"] = node.by_shard(|it| it.status.is_leader().into());
-    /// 1 while the replica hears a leader, or is one that hears a quorum
+    /// 1 while the replica is in contact with a leader or, as the leader, with a quorum
     Gauge shard_led["shard"] = node.by_shard(|it| it.replica.is_led().into());
-    /// 1 with a vote in the shard
+    /// 1 if this node is a voter of the shard
     Gauge shard_votes["shard"] = node.by_shard(|it| it.status.voters.contains(&it.status.node).into());
-    /// Replicas of the shard with a vote
+    /// Number of voters of the shard
     Gauge shard_voters["shard"] = node.by_shard(|it| it.status.voters.len() as u64);
     /// Last index of the shard's log
     Gauge shard_last_log_index["shard"] = node.by_shard(|it| it.status.last_log);
-    /// Last index of it that is known to be committed
+    /// Last index of the shard's log known to be committed
     Gauge shard_committed_index["shard"] = node.by_shard(|it| it.status.committed);
-    /// Last index of it that is applied
+    /// Last applied index of the shard's log
     Gauge shard_applied_index["shard"] = node.by_shard(|it| it.status.applied);
-    /// Last index that is removed from it
+    /// Last index removed from the shard's log
     Gauge shard_purged_index["shard"] = node.by_shard(|it| it.status.purged);
 
     /// Entries appended to the log
     Counter log_entries_appended = node.log.entries;
     /// Bytes of the log made durable
     Counter log_bytes_written = node.log.bytes;
-    /// Groups of records made durable
+    /// Group commits (fsyncs) of the Raft log
     Counter log_syncs = node.log.syncs;
     /// Bytes appended and not yet durable
     Gauge log_pending_bytes = node.log.pending_bytes;
     /// Bytes of the log in memory
     Gauge log_memory_bytes = node.log.cache_bytes;
-    /// Files with records that may be needed
+    /// Raft log segments in use
     Gauge log_segments = node.log.segments;
-    /// Their bytes
+    /// Size of the Raft log segments in use
     Gauge log_file_bytes = node.server.log_bytes();
 
     /// Keys, in all databases
@@ -204,67 +206,67 @@ const ROWS: &[Row] = rows! { node:
     Gauge keys["db", "type"] = Vec::from_iter(node.store.dbs.iter().flat_map(keys));
     /// Keys that will expire
     Gauge keys_expiring["db"] = Vec::from_iter(node.store.dbs.iter().map(expiring));
-    /// Keys removed because their time had come
+    /// Expired keys that were removed
     Counter store_expired_keys = node.store.expired;
-    /// Reads a second of the keys that are read most often here
+    /// Read rate of the most frequently read keys on this node
     Gauge hot_key_reads_per_second["rank"] = hot(&node.server.telemetry.hot_reads);
-    /// Writes a second of those that are written most often
+    /// Write rate of the most frequently written keys
     Gauge hot_key_writes_per_second["rank"] = hot(&node.server.telemetry.hot_writes);
     /// Bytes of the largest strings, documents and filters
     Gauge big_key_bytes["type", "rank"] = big(&node.server.telemetry, true);
     /// Elements of the largest collections
     Gauge big_key_elements["type", "rank"] = big(&node.server.telemetry, false);
 
-    /// Rows found in memory
+    /// Row cache hits
     Counter store_row_hits = node.store.cache.hits;
-    /// Rows looked for on disk
+    /// Row cache misses
     Counter store_row_misses = node.store.cache.misses;
-    /// Bytes of clean rows in memory
+    /// Size of the row cache
     Gauge store_row_bytes = node.store.cache.bytes;
-    /// Bytes of rows not yet given to RocksDB
+    /// Bytes of rows not yet written back to RocksDB
     Gauge store_dirty_bytes = node.store.dirty_bytes;
-    /// Batches given to it
+    /// Batches written back to RocksDB
     Counter store_drains = node.store.drains;
-    /// Bytes of rows on their way to files
+    /// Size of the RocksDB memtables
     Gauge store_memtable_bytes = node.store.memtable_bytes;
     /// Memtables that are full and not yet flushed
     Gauge store_full_memtables = node.engine.full_memtables;
-    /// Bytes of blocks of files in memory
+    /// Size of the RocksDB block cache
     Gauge store_block_bytes = node.store.block_bytes;
-    /// Those of them that must stay there
+    /// Bytes pinned in the block cache
     Gauge store_pinned_bytes = node.engine.pinned_bytes;
-    /// Other memory of open files
+    /// Memory of SST file readers outside the block cache
     Gauge store_reader_bytes = node.engine.reader_bytes;
-    /// Bytes of files
+    /// Size of the SST files
     Gauge store_file_bytes = node.store.file_bytes;
-    /// About how many of them would be left after compacting all
+    /// Estimated size of the SST files after a full compaction
     Gauge store_live_bytes = node.engine.live_bytes;
-    /// About how many rows RocksDB holds
+    /// Estimated number of rows in RocksDB
     Gauge store_rows = node.engine.rows;
-    /// Files by level
+    /// Number of SST files per level
     Gauge store_level_files["level"] = levels(&node.engine, |level| level.files);
-    /// Their bytes
+    /// Size of the SST files per level
     Gauge store_level_bytes["level"] = levels(&node.engine, |level| level.bytes);
     /// Bytes written to files for each byte that was flushed
     Gauge store_write_amplification = node.engine.write_amplification;
     /// Bytes that compactions have yet to rewrite
     Gauge store_pending_compaction_bytes = node.engine.pending_compaction_bytes;
-    /// Compactions that run
+    /// Running compactions
     Gauge store_running_compactions = node.engine.running_compactions;
-    /// Flushes that run
+    /// Running flushes
     Gauge store_running_flushes = node.engine.running_flushes;
     /// Times that RocksDB delayed or stopped writes
     Counter store_stalls["cause"] = stalls(&node.engine);
     /// Flushes and compactions that have failed
     Counter store_background_errors = node.engine.background_errors;
-    /// Older states that long reads hold
+    /// RocksDB snapshots held by long reads
     Gauge store_held_states = node.engine.snapshots;
     /// 1 while SAVE or BGSAVE runs
     Gauge saving = node.server.saves.is_running();
 
     /// Age of the last verified backup; time since 1970 if none is known
     Gauge backup_verified_age_seconds = verified_ms(&node.backups).map(age);
-    /// What was applied here longer ago than this is archived
+    /// Log archive lag; entries applied here longer ago than this are archived
     Gauge backup_archive_age_seconds = node.backups.archived.and(node.backups.archived_ms).map(age);
     /// Last log index that is archived
     Gauge backup_archived_index = node.backups.archived.filter(|_| !node.server.is_split()).map(|span| span.last);

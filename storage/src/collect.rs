@@ -97,7 +97,7 @@ pub(crate) fn compact(
             if compact_part(core, columns, &part)? {
                 break;
             }
-            tracing::warn!("a compaction has failed, and will be tried again");
+            tracing::warn!("a compaction failed and will be retried");
             // Unless it was for want of room, the next wait ends with the fault.
             pause = RETRY;
         }

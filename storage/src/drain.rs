@@ -22,7 +22,6 @@ use crate::error::{Fault, Result};
 use crate::layout::{ROOT_KEY, space_in};
 use crate::options::Options;
 use crate::overlay::Overlay;
-use crate::pace::Pace;
 use crate::prefetch::ROW_BYTES;
 use crate::rocks::Rocks;
 use crate::row::{Column, Row};
@@ -117,7 +116,7 @@ impl Signal {
     /// Waits until a drain is due: the tables are full, or nobody has committed for a while, or
     /// rows have waited long enough; or until it is time to look around. Returns whether anybody has committed; nothing if
     /// the thread is to end.
-    fn wait_for_work(&self, options: &Options, pace: &Pace) -> Option<bool> {
+    fn wait_for_work(&self, options: &Options) -> Option<bool> {
         let Options { idle_after, drain_after, look_after, .. } = *options;
         let mut state = self.state.lock();
         if !state.is_dirty && !state.is_stopping {
@@ -126,7 +125,6 @@ impl Signal {
         let mut waited = Duration::ZERO;
         while state.is_busy && waited < drain_after && state.may_wait() {
             state.is_busy = false;
-            pace.note_writes();
             self.wake.wait_for(&mut state, idle_after);
             waited += idle_after;
         }
@@ -140,7 +138,7 @@ impl Signal {
 fn run(core: &Arc<Core>) {
     let mut collector = Collector::new(core);
     let mut next_key = Vec::new();
-    while let Some(was_dirty) = core.signal.wait_for_work(&core.pauses(&collector), &core.pace) {
+    while let Some(was_dirty) = core.signal.wait_for_work(&core.pauses(&collector)) {
         if !core.await_opening() {
             return;
         }
@@ -152,7 +150,7 @@ fn run(core: &Arc<Core>) {
         let must_stop = || !core.signal.may_wait();
         let deleted = core.delete_dead_values(must_stop);
         if let Err(error) = deleted.and_then(|()| core.learn_keys(&mut next_key, must_stop)) {
-            tracing::error!(%error, "housekeeping of the store failed");
+            tracing::error!(%error, "background maintenance of the store failed");
             return core.fail(&error);
         }
         collector.collect_if_due();

@@ -12,7 +12,7 @@ use rocksdb::compaction_filter::CompactionFilter;
 use rocksdb::compaction_filter_factory::{CompactionFilterContext, CompactionFilterFactory};
 
 use crate::layout::{PREFIX_BYTES, space_in};
-use crate::pace::{Pace, Polite, Work};
+use crate::pace::{Pace, RowJob};
 use crate::root::Root;
 
 /// Which spaces are dead: those ever used, but for the living.
@@ -52,9 +52,8 @@ const NAME: &CStr = c"talus.dead-spaces";
 impl CompactionFilterFactory for DropDeadSpaces {
     type Filter = Filter;
 
-    fn create(&mut self, context: CompactionFilterContext) -> Filter {
-        let work = if context.is_manual_compaction { Work::Collection } else { Work::Compaction };
-        Filter { dead: self.dead.load_full(), polite: Polite::begin(work, &self.pace) }
+    fn create(&mut self, _context: CompactionFilterContext) -> Filter {
+        Filter { dead: self.dead.load_full(), job: self.pace.job() }
     }
 
     fn name(&self) -> &CStr {
@@ -66,12 +65,12 @@ impl CompactionFilterFactory for DropDeadSpaces {
 /// deletions, edits and older versions are not among them.
 pub(crate) struct Filter {
     dead: Arc<DeadSpaces>,
-    polite: Polite,
+    job: RowJob,
 }
 
 impl CompactionFilter for Filter {
     fn filter(&mut self, _level: u32, key: &[u8], value: &[u8]) -> CompactionDecision {
-        self.polite.pass(value);
+        self.job.pass(value);
         if key.len() >= PREFIX_BYTES && self.dead.contains(space_in(key)) {
             CompactionDecision::Remove
         } else {

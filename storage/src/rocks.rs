@@ -28,7 +28,7 @@ use crate::error::{Error, Result, damaged};
 use crate::garbage::{DeadSpaces, DropDeadSpaces};
 use crate::layout::{FORMAT, FORMAT_KEY, ROOT_KEY};
 use crate::options::{MIB, OPEN_FILES_MAX, Options, Shared};
-use crate::pace::{Hurry, Pace};
+use crate::pace::Pace;
 use crate::row::Column;
 
 /// RocksDB's own column family, which has to exist; it stays empty.
@@ -266,7 +266,7 @@ impl Rocks {
     }
 
     /// For what may have to wait for compactions: RocksDB has it do so at [`TOP_FILES_MAX`], or with 64 GiB to compact.
-    fn hurry_if_behind(&self) -> Option<Hurry<'_>> {
+    fn hurry_if_behind(&self) -> Option<throttle::Bypass<'_>> {
         let pending = self.property("rocksdb.estimate-pending-compaction-bytes");
         (pending > 8 << 30 || self.do_files_pile_up()).then(|| self.pace.hurry())
     }

@@ -35,7 +35,7 @@ impl Core {
         if !(lacks_room(&done) && self.options.waits_for_room) {
             return done;
         }
-        tracing::warn!("the store waits for room on its disk");
+        tracing::warn!("disk full: RocksDB writes are blocked until space is freed");
         self.awaiting_room.fetch_add(1, Ordering::Relaxed);
         while lacks_room(&done) && !self.signal.is_stopping() {
             std::thread::sleep(PAUSE);

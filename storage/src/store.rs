@@ -160,8 +160,7 @@ impl Store {
         collect::collect_all(&self.core, || false)
     }
 
-    /// Has the compactions and scans of its node go without the rests that they take for the sake of clients, until some time
-    /// after the result is dropped.
+    /// Bypasses the background I/O throttle of this process until some time after the result is dropped.
     pub fn hurry(&self) -> impl Sized {
         self.core.pace.hurry()
     }

@@ -308,7 +308,10 @@ fn a_bit_of_100_mb_costs_a_chunk() {
     });
     store.drain().expect("drains");
     assert!(store.stats().file_bytes + store.stats().memtable_bytes < 4 << 20);
-    let begin = Instant::now();
+    let rows_touched = || {
+        let stats = store.stats();
+        stats.rocks_reads + stats.drained_rows + stats.dirty_rows
+    };
     for index in 0..1000 {
         commit(&store, index + 2, 1000, |txn| {
             let at = index * 99_991;
@@ -316,13 +319,15 @@ fn a_bit_of_100_mb_costs_a_chunk() {
             assert_eq!(txn.string_range(b"bits", at..at + 2).expect("reads").as_ref(), b"\x80\0");
         });
     }
-    assert!(begin.elapsed() < Duration::from_secs(5), "{:?}", begin.elapsed());
+    // One pass over the value would touch 12,800 chunks.
+    assert!(rows_touched() < 10_000, "{:?}", store.stats());
     let whole = store.view(0, 0).string(b"bits").expect("reads").expect("is there");
     assert_eq!(whole.len() as u64, size);
     assert_eq!(whole.iter().map(|byte| byte.count_ones()).sum::<u32>(), 1001);
-    let begin = Instant::now();
+    store.drain().expect("drains");
+    let before = rows_touched();
     commit(&store, 2000, 1000, |txn| assert_eq!(txn.delete(b"bits"), Ok(true)));
-    assert!(begin.elapsed() < Duration::from_millis(500));
+    assert!(rows_touched() < before + 100, "{:?}", store.stats());
     commit(&store, 2001, 1000, |txn| {
         assert_eq!(txn.write_at(b"bits", 200_000, b"x"), Ok(200_001));
     });

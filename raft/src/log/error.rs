@@ -27,7 +27,7 @@ pub enum LogError {
         reason: &'static str,
     },
     /// The directory holds no log, or another one, and this node has written to one before.
-    #[error("the log of this node is missing, and with it what it promised the others")]
+    #[error("the Raft log of this node is missing, including its votes and acknowledged entries")]
     Lost,
     /// A segment of the log is not there.
     #[error("segment {sequence} of the log is missing: {file} continues it")]

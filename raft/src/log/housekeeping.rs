@@ -15,9 +15,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
+use throttle::BACKGROUND_IO;
 
 use super::Result;
 use super::chunk::Waiter;
@@ -33,9 +34,6 @@ const COPY_BYTES: u64 = 1 << 20;
 const LIVE_PART: u64 = 4;
 /// How long to wait before trying again what failed, such as making a file on a full disk.
 const RETRY: Duration = Duration::from_secs(1);
-/// Where the file system discards freed blocks, a sync waits for the removal of a file. A split needs a dozen syncs in a row,
-/// just when many files have become free, so after each the disk is left alone for so many times as long.
-const REST_PER_REMOVAL: u32 = 10;
 
 /// Wakes a thread that has work now and then.
 #[derive(Debug, Default)]
@@ -90,8 +88,13 @@ impl Housekeeper {
 
     pub(super) fn run(&self) {
         loop {
-            let pause = self.turn();
-            if !self.writer.housekeeping.wait(pause) {
+            let mut job = BACKGROUND_IO.job();
+            let next = self.turn();
+            if next == Some(Duration::ZERO) {
+                // More files are to be deleted. A writer that needs a segment interrupts the pause.
+                job.pause_with(|pause| _ = self.writer.housekeeping.wait(Some(pause)));
+            }
+            if !self.writer.housekeeping.wait(next) {
                 return;
             }
         }
@@ -99,16 +102,14 @@ impl Housekeeper {
 
     /// Does what is due. When to go on, if something is left or did not succeed.
     pub(super) fn turn(&self) -> Option<Duration> {
-        let begun = Instant::now();
-        let rest = || RETRY.min(begun.elapsed() * REST_PER_REMOVAL);
         match self.once() {
-            Ok(()) => self.writer.segments.has_surplus().then(rest),
+            Ok(()) => self.writer.segments.has_surplus().then_some(Duration::ZERO),
             // A failed or closed log needs no housekeeping.
             Err(LogError::Failed(_) | LogError::Closed) => None,
             // A full disk may have room later.
             Err(LogError::Io { action, source, .. }) => {
                 // Without the name, which is another each time: repetitions are counted.
-                tracing::warn!("cannot {action} a file of the log, and will try again: {source}");
+                tracing::warn!("cannot {action} a Raft log segment, retrying: {source}");
                 Some(RETRY)
             }
             Err(damage) => {

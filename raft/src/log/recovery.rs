@@ -101,7 +101,7 @@ fn open_file(disk: &dyn Disk, name: String) -> Result<(Header, FreeFile)> {
 fn common_salt(files: &[(Header, FreeFile)]) -> Result<Option<u32>> {
     let Some((first, _)) = files.first() else { return Ok(None) };
     match files.iter().find(|(header, _)| header.salt != first.salt) {
-        Some((_, file)) => Err(LogError::damaged(&file.name, 0, "the file is of another log")),
+        Some((_, file)) => Err(LogError::damaged(&file.name, 0, "the file belongs to another log")),
         None => Ok(Some(first.salt)),
     }
 }

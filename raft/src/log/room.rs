@@ -32,7 +32,7 @@ impl Writer {
         if !lacks_room(&done) || !self.is_open() || self.in_turns() {
             return done;
         }
-        tracing::warn!("the log waits for room on its disk");
+        tracing::warn!("disk full: Raft log writes are blocked until space is freed");
         self.awaits_room.store(true, Relaxed);
         while lacks_room(&done) {
             std::thread::sleep(PAUSE);

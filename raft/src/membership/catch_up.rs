@@ -34,7 +34,10 @@ impl<S: StateMachine> Consensus<S> {
             && self.transfer_leader(Some(to)).await.is_ok()
         {
             let first = self.shard().first_slot();
-            tracing::warn!(first, "this node has handed over: it applies nothing; see its disk");
+            tracing::warn!(
+                first,
+                "transferred leadership because applying log entries has stalled; check this node's disk"
+            );
             let stuck = Arc::clone(&self.probes().stuck);
             tokio::spawn(async move {
                 let _ = watched.wait_for(|it| *it > applied).await;

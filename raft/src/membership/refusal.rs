@@ -47,7 +47,7 @@ pub enum MembershipError {
     #[error("node {0} is a voter already")]
     AlreadyVoter(NodeId),
     /// The member asked never to vote.
-    #[error("node {0} is a replica for good; force its promotion if it shall vote")]
+    #[error("node {0} is a read replica; force the promotion to make it a voter")]
     Replica(NodeId),
     /// More voters make every write slower.
     #[error("a shard has at most {VOTERS_MAX} voters")]
@@ -86,7 +86,7 @@ pub enum MembershipError {
     #[error("the leader reaches no quorum of voters")]
     Unavailable,
     /// Another change is under way, or came in between.
-    #[error("another change of membership is under way")]
+    #[error("another membership change is in progress")]
     InProgress,
     /// Leadership did not move in time.
     #[error("node {to} did not take over in time: {}", leads(leader))]

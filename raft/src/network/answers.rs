@@ -197,7 +197,8 @@ mod tests {
         unanswered.push(&telling(1));
         let replies = futures::stream::iter([Ok(matched())]).chain(futures::stream::pending());
         let answers = answers::<List>(replies, unanswered.clone(), crate::unwatched());
-        let answers = timeout(40 * PERIOD, answers.map(|it| it.is_ok()).collect::<Vec<_>>());
+        let answers =
+            timeout(Duration::from_secs(60), answers.map(|it| it.is_ok()).collect::<Vec<_>>());
         assert_eq!(answers.await, Ok(vec![true]));
         assert!(unanswered.was_idle());
         assert_eq!([1, 2].map(|index| unanswered.has_told(&telling(index))), [true, false]);

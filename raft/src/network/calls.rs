@@ -144,13 +144,18 @@ mod tests {
 
     #[tokio::test]
     async fn a_stream_is_kept_while_it_is_used_and_closed_afterwards() {
-        let (calls, (far, replies)) = (Calls::default(), stream_of(&[1, 2]));
+        let (calls, (far, replies)) = (Calls::default(), stream_of(&[1, 2, 3]));
         assert_eq!(call(&calls, 7, replies), Some(1));
-        tokio::time::sleep(IDLE / 10).await;
-        assert_eq!(call(&calls, 7, stream_of(&[9]).1), Some(2));
-        tokio::time::sleep(IDLE).await;
+        for reply in [2, 3] {
+            assert!(calls.0.lock().keep_if_used());
+            assert_eq!(call(&calls, 7, stream_of(&[9]).1), Some(reply));
+        }
         assert!(!far.is_closed());
-        tokio::time::sleep(2 * IDLE).await;
-        assert!(far.is_closed());
+        let closed = async {
+            while !far.is_closed() {
+                tokio::time::sleep(IDLE / 10).await;
+            }
+        };
+        tokio::time::timeout(60 * IDLE, closed).await.expect("the idle stream is closed");
     }
 }

@@ -189,7 +189,7 @@ pub(crate) async fn probe(
         greet(sender, client, id).await?;
     }
     if reply.start != speakers.last(id) {
-        return Err(Status::unavailable("another process has greeted meanwhile"));
+        return Err(Status::unavailable("another process has connected with the same node ID"));
     }
     let id = node_of(id);
     probes.led_by.lock().insert(id, reply.leads.clone());
@@ -325,7 +325,8 @@ impl<S: StateMachine> Consensus<S> {
         rpc: &str,
     ) -> Result<wire::ProbeReply, String> {
         let Sender { probes, speakers, .. } = self.sender();
-        let tell = |why: &String| tracing::warn!("the node at {rpc} means another one: {why}");
+        let tell =
+            |why: &String| tracing::warn!("the node at {rpc} expected a different peer: {why}");
         self.sender().expects(route).inspect_err(tell)?;
         probes.rounds_unasked.store(0, Ordering::Relaxed);
         speakers.may_speak()?;

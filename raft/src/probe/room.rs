@@ -82,12 +82,14 @@ impl Disk {
         let room = self.measured.map_or(u64::MAX, |(_, free)| free / 10 * 9);
         if bytes > room {
             self.refusals.insert(shard, Instant::now());
-            return Err("its disk has no room for it");
+            return Err("not enough disk space for the snapshot");
         }
         self.refusals.remove(&shard);
         // Beside others that of the system shard is small.
         if reserved > room - bytes && shard != ShardId::SYSTEM {
-            return Err("its disk has no room for it beside those that are arriving");
+            return Err(
+                "not enough disk space for the snapshot in addition to those being received",
+            );
         }
         let reservation = Arc::new(bytes.into());
         self.reservations.push(Arc::downgrade(&reservation));

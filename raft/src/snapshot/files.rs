@@ -10,18 +10,15 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use proto::node::v1::SnapshotFile;
 use rustix::fs::{Advice, fadvise};
+use throttle::BACKGROUND_IO;
 
 use super::Manifest;
 
 /// Files that the storage engine never changes once they are written, by their extension. These
 /// may be shared by hard links; anything else is copied.
 const IMMUTABLE: [&str; 2] = ["sst", "blob"];
-/// For a checksum so much is read at a time …
+/// Bytes read per step of a checksum.
 const BUFFER: usize = 128 << 10;
-/// … and then the disk is left alone for so many times as long, since a sync of the log waits behind reads, too …
-const REST_PER_READ: u32 = 3;
-/// … up to this, which adds some four seconds to a gigabyte: the log grows until a snapshot is done.
-const READ_REST_MAX: Duration = Duration::from_micros(400);
 /// A file is freed in steps of so much. Where the file system discards freed blocks, a sync of the log waits for one of them.
 const FREED_BYTES: u64 = 256 << 10;
 /// A smaller file is not worth a look at all descriptors, of which each client has one.
@@ -44,8 +41,10 @@ pub(super) fn describe(
     let mut found = Vec::new();
     for entry in fs::read_dir(data)? {
         let entry = entry?;
-        let name =
-            entry.file_name().into_string().map_err(|_| invalid("a file with an odd name"))?;
+        let name = entry
+            .file_name()
+            .into_string()
+            .map_err(|_| invalid("a file name is not valid UTF-8"))?;
         let metadata = entry.metadata()?;
         if !metadata.is_file() {
             return Err(invalid("a checkpoint holds a directory"));
@@ -90,20 +89,19 @@ pub(super) fn held_alone(data: &Path) -> io::Result<(u64, u64)> {
 /// Size and CRC32 of a file.
 pub(super) fn checksum(path: &Path) -> io::Result<(u64, u32)> {
     let mut file = File::open(path)?;
-    // Or Linux would read far ahead, and keep the disk busy during the rests.
+    // Or Linux would read far ahead, and keep the disk busy during the pauses.
     let _ = fadvise(&file, 0, None, Advice::Random);
     let mut buffer = vec![0; BUFFER];
     let (mut size, mut crc) = (0, crc32fast::Hasher::new());
+    let mut job = BACKGROUND_IO.job();
     loop {
-        let begun = Instant::now();
         let count = file.read(&mut buffer)?;
         size += count as u64;
         crc.update(&buffer[..count]);
-        match count {
-            0 => return Ok((size, crc.finalize())),
-            BUFFER => std::thread::sleep(READ_REST_MAX.min(begun.elapsed() * REST_PER_READ)),
-            _ => {}
+        if count == 0 {
+            return Ok((size, crc.finalize()));
         }
+        job.pause();
     }
 }
 
@@ -160,11 +158,11 @@ pub(super) fn remove_if_there(dir: &Path) -> io::Result<()> {
 pub fn remove_soon(dir: PathBuf) {
     let begun = crate::beside::forget("remove-files", move || {
         if let Err(error) = remove_gently(&dir) {
-            tracing::warn!(dir = %dir.display(), %error, "old files not removed");
+            tracing::warn!(dir = %dir.display(), %error, "cannot remove obsolete files");
         }
     });
     if let Err(error) = begun {
-        tracing::warn!(%error, "old files not removed before the next start");
+        tracing::warn!(%error, "cannot remove obsolete files until the next start");
     }
 }
 
@@ -181,7 +179,7 @@ fn remove_gently(dir: &Path) -> io::Result<()> {
     remove_if_there(dir)
 }
 
-/// One file of the process at a time: a split leaves several directories at once, which would fill each other's rests.
+/// One file of the process at a time: a split leaves several directories at once, which would fill each other's pauses.
 fn remove_in_steps(path: &Path) -> io::Result<()> {
     static TURN: Mutex<()> = Mutex::new(());
     let _turn = TURN.lock();
@@ -200,10 +198,10 @@ fn shrink_if_unused(file: &File) -> io::Result<()> {
     }
     let limit = Duration::from_secs_f64(own.len() as f64 / FREED_BYTES_PER_SECOND_MIN);
     let (end, steps) = (Instant::now() + limit, own.len().div_ceil(FREED_BYTES));
+    let mut job = BACKGROUND_IO.job();
     for step in (0..steps).rev().take_while(|_| Instant::now() < end) {
-        let begun = Instant::now();
         file.set_len(step * FREED_BYTES)?;
-        std::thread::sleep(begun.elapsed());
+        job.pause();
     }
     Ok(())
 }

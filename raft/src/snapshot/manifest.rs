@@ -96,7 +96,7 @@ pub(super) fn read(path: &Path) -> io::Result<Manifest> {
     let corrupt = |what: &str| io::Error::new(io::ErrorKind::InvalidData, what.to_owned());
     let mut bytes = Bytes::from(std::fs::read(path.join(NAME))?);
     if bytes.len() < 5 || bytes.get_u8() != VERSION {
-        return Err(corrupt("a manifest of another version"));
+        return Err(corrupt("unsupported snapshot manifest version"));
     }
     if bytes.get_u32_le() != crc32fast::hash(&bytes) {
         return Err(corrupt("a damaged manifest"));
@@ -105,7 +105,7 @@ pub(super) fn read(path: &Path) -> io::Result<Manifest> {
     let manifest = Manifest::from_wire(message).map_err(io::Error::other)?;
     for file in &manifest.files {
         if std::fs::metadata(path.join(DATA).join(&file.name))?.len() != file.size {
-            return Err(corrupt("a file of another size than the manifest says"));
+            return Err(corrupt("a file's size does not match the snapshot manifest"));
         }
     }
     Ok(manifest)

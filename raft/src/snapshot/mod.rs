@@ -254,7 +254,9 @@ impl Snapshots {
     {
         let mut done = step().await;
         if lacks_room(&done) {
-            tracing::warn!("the leader's snapshot waits for room on the disk");
+            tracing::warn!(
+                "disk full: the leader's snapshot cannot be installed until space is freed"
+            );
         }
         while lacks_room(&done) && !self.is_closed.load(Ordering::Relaxed) {
             tokio::time::sleep(PAUSE).await;

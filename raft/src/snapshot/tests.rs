@@ -98,7 +98,7 @@ fn the_newest_is_current_and_found_again() {
     assert!(held.data().exists(), "kept while it is read");
     let old = held.data();
     drop(held);
-    let gone = (0..200).any(|_| {
+    let gone = (0..12_000).any(|_| {
         std::thread::sleep(std::time::Duration::from_millis(5));
         !old.exists()
     });

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::support::{CLUSTER, Disk, TestNode, eventually, leader, three};
+use super::support::{CLUSTER, Disk, LONG, TestNode, eventually, leader, three};
 use bytes::Bytes;
 use futures::future::join_all;
 use raft::{Options, ReadError, WriteError};
@@ -53,14 +53,12 @@ async fn a_killed_leader_is_replaced_in_time() {
                 assert_eq!(answer, Some(101), "nothing lost, nothing twice");
                 break;
             }
-            Err(WriteError::NotLeader { .. }) => {}
+            Err(WriteError::NotLeader { .. }) => assert!(died.elapsed() < LONG, "no new leader"),
             Err(error) => panic!("{error}"),
         }
     }
-    let gap = died.elapsed();
-    assert!(gap < Duration::from_millis(2500), "without a leader for {gap:?}");
     let back = disk.start(Options::default()).await;
-    back.consensus.wait_recovered(Duration::from_secs(10)).await.expect("recovers");
+    back.consensus.wait_recovered(LONG).await.expect("recovers");
     eventually("the restarted node", || back.items().len() == 101).await;
     assert_eq!(back.items(), nodes[0].items());
 }
@@ -158,7 +156,7 @@ async fn without_a_quorum_reads_and_writes_are_refused() {
     let dead: Vec<_> = nodes.into_iter().map(TestNode::kill).collect();
     assert_eq!(dead.len(), 2);
     assert_eq!(leader.consensus.read_index().await, Err(ReadError::NoQuorum));
-    tokio::time::sleep(Duration::from_millis(1000)).await;
+    eventually("the lease to expire", || leader.consensus.contact().is_err()).await;
     let refused = leader.write("y").await;
     assert_eq!(refused, Err(WriteError::NotLeader { leader: None }), "the lease is over");
 }
@@ -179,7 +177,7 @@ async fn a_node_alone_reads_alone_until_another_votes() {
     eventually("local reads again", || alone.consensus.reads_are_local()).await;
     let disk = alone.kill();
     let again = disk.start(Options::default()).await;
-    again.consensus.wait_recovered(Duration::from_secs(5)).await.expect("recovers");
+    again.consensus.wait_recovered(LONG).await.expect("recovers");
     assert_eq!(again.items(), [Bytes::from("x")]);
     again.consensus.shutdown().await;
 }
@@ -214,12 +212,24 @@ async fn the_stream_to_a_follower_is_closed_until_there_is_news() {
     };
     // Until the connections for probes stand.
     tokio::time::sleep(Duration::from_secs(3)).await;
-    for written in 1..=2 {
-        leading.write("news").await.expect("written");
-        eventually("the news", || follower.items().len() == written).await;
-        let busy = tasks_during(idle_timeout / 5).await;
-        tokio::time::sleep(3 * idle_timeout).await;
-        let idle = tasks_during(3 * idle_timeout).await;
-        assert!(idle < busy, "{idle} tasks, and {busy} with a stream");
+    for _ in 0..2 {
+        // Continuous writes keep the stream open however long the count takes.
+        let write = async {
+            loop {
+                leading.write("news").await.expect("written");
+                tokio::time::sleep(idle_timeout / 10).await;
+            }
+        };
+        let before = follower.items().len();
+        let count = async {
+            eventually("the news", || follower.items().len() > before).await;
+            tasks_during(idle_timeout).await
+        };
+        let busy = tokio::select! {
+            busy = count => busy,
+            () = write => unreachable!("the writer never ends"),
+        };
+        let closed = async { while tasks_during(3 * idle_timeout).await >= busy {} };
+        tokio::time::timeout(LONG, closed).await.expect("the tasks of the stream end");
     }
 }

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::support::proxy::Proxy;
-use super::support::{Disk, TestNode, eventually, leader, three};
+use super::support::{Disk, LONG, TestNode, eventually, leader, three};
 use bytes::Bytes;
 use raft::{MembershipError, Node, Options, Status};
 
@@ -58,7 +58,8 @@ async fn what_breaks_the_shard_is_refused() {
     assert_eq!(at.transfer_leader(Some(id)).await, Err(MembershipError::NotVoter(id)));
     at.remove(id, false).await.expect("removed");
     nodes.pop().expect("three").kill();
-    tokio::time::sleep(Duration::from_millis(1800)).await;
+    let is_silent = || at.status().silent_ms.get(&third).is_none_or(|ms| *ms >= 1800);
+    eventually("the leader to miss it", || is_silent() && !at.is_present(third)).await;
     assert_eq!(at.transfer_leader(Some(third)).await, Err(MembershipError::Silent(third)));
     let broken = at.remove(second, false).await.expect_err("no quorum would be left");
     let text = format!("removing node {second} leaves 1 of 2 voters reachable: no quorum");
@@ -88,7 +89,7 @@ async fn nobody_waits_for_a_learner_but_who_promotes_it() {
         at.consensus.join(absent(2)).await.expect("added");
         at.consensus.transfer_leader(Some(to)).await.expect("moved");
     };
-    tokio::time::timeout(Duration::from_secs(15), meanwhile).await.expect("they wait for nobody");
+    tokio::time::timeout(LONG, meanwhile).await.expect("they wait for nobody");
     // Whoever leads no more promotes nobody.
     for waiting in [promotion, replacing] {
         let ended = waiting.await.expect("it ends");

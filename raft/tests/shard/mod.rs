@@ -5,4 +5,4 @@ mod late_replies;
 mod membership;
 mod snapshot;
 mod stall;
-mod support;
+pub mod support;

@@ -5,12 +5,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use super::support::list::{Shared, State};
-use super::support::{CLUSTER, Disk, TestNode, eventually, info};
+use super::support::{CLUSTER, Disk, LONG, TestNode, eventually, info};
 use bytes::Bytes;
 use raft::{Options, SnapshotError, founding_record};
 
 const ITEM: usize = 4 << 10;
-const LONG: Duration = Duration::from_secs(15);
 
 fn options() -> Options {
     Options {
@@ -158,7 +157,7 @@ async fn a_node_restarts_from_its_snapshot() {
     eventually("a purge", || node.consensus.status().purged > 100).await;
     let items = node.items();
     let again = node.kill().start(options()).await;
-    again.consensus.wait_recovered(Duration::from_secs(5)).await.expect("recovers");
+    again.consensus.wait_recovered(LONG).await.expect("recovers");
     assert_eq!(again.items(), items);
     let before = again.consensus.status().snapshot;
     again.write("new").await.expect("written");
@@ -190,16 +189,18 @@ async fn a_log_that_ends_before_the_state_goes_on_after_it() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_snapshot_that_is_asked_for_while_one_is_taken_comes_after_it() {
     let node = Arc::new(alone().await);
-    node.list.lock().checkpoint_takes = Duration::from_millis(700);
     node.write("first").await.expect("written");
+    node.list.lock().checkpoints_hang = true;
+    let begun = node.list.lock().checkpoints_begun;
     let asked = Arc::clone(&node);
     let first = tokio::spawn(async move { asked.consensus.snapshot(LONG).await });
-    tokio::time::sleep(Duration::from_millis(100)).await;
+    eventually("the first to begin", || node.list.lock().checkpoints_begun > begun).await;
     assert!(!first.is_finished(), "it takes its time");
     node.write("second").await.expect("written");
     let index = node.consensus.applied();
     let none = node.consensus.snapshot(Duration::from_millis(1)).await;
     assert!(matches!(none, Err(SnapshotError::Late { index: late, .. }) if late == index));
+    node.list.lock().checkpoints_hang = false;
     // Nobody waits for it any more, and it comes.
     eventually("the second", || node.consensus.status().snapshot >= index).await;
     assert!(first.await.expect("it ends").expect("taken") < index);

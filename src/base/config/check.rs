@@ -42,7 +42,11 @@ fn binds(config: &Config) -> Option<Problem> {
 fn ports(config: &Config) -> Option<Problem> {
     let resp = config.client_port();
     if resp == 0 {
-        return problem(true, "server.port is 0, and so is tls.port", "clients need one of them");
+        return problem(
+            true,
+            "server.port is 0, and so is tls.port",
+            "set at least one of them so that clients can connect",
+        );
     }
     let is_too_high = |above: u16| resp.checked_add(above).is_none();
     let message =
@@ -67,7 +71,7 @@ fn tls_port(config: &Config) -> Option<Problem> {
         && [config.server.port, config.server.sentinel_port, config.rpc_port(), http]
             .contains(&port);
     let help = "choose another one, or serve TLS alone with server.port = 0";
-    problem(is_taken, format!("tls.port {port} serves something else as well"), help)
+    problem(is_taken, format!("tls.port {port} conflicts with another port of this node"), help)
 }
 
 fn sentinel(config: &Config) -> Option<Problem> {
@@ -77,8 +81,12 @@ fn sentinel(config: &Config) -> Option<Problem> {
     }
     let http = config.http_address().map(|address| address.port());
     let is_taken = [Some(config.server.port), Some(config.rpc_port()), http].contains(&Some(port));
-    let message = format!("server.sentinel_port {port} is another port of this node");
-    problem(port != 0 && is_taken, message, "with 0, Sentinel's clients ask at server.port")
+    let message = format!("server.sentinel_port {port} conflicts with another port of this node");
+    problem(
+        port != 0 && is_taken,
+        message,
+        "choose another port, or set it to 0 and point Sentinel clients at server.port",
+    )
 }
 
 fn advertise(config: &Config) -> Option<Problem> {
@@ -103,7 +111,11 @@ fn replica(config: &Config) -> Option<Problem> {
 
 fn unattended(config: &Config) -> Option<Problem> {
     let alone = config.node.unattended && config.node.join.0.is_empty();
-    problem(alone, "node.unattended needs node.join", "name all nodes there, also this one")
+    problem(
+        alone,
+        "node.unattended needs node.join",
+        "list all nodes in node.join, including this one",
+    )
 }
 
 fn elections(config: &Config) -> Option<Problem> {
@@ -120,13 +132,17 @@ fn elections(config: &Config) -> Option<Problem> {
 fn batches(config: &Config) -> Option<Problem> {
     let raft = &config.raft;
     let message = "raft.batch_bytes_max must not exceed raft.entry_bytes_max";
-    problem(raft.batch_bytes_max > raft.entry_bytes_max, message, "a batch is one entry")
+    problem(
+        raft.batch_bytes_max > raft.entry_bytes_max,
+        message,
+        "each batch must fit into one log entry",
+    )
 }
 
 fn memory(config: &Config) -> Option<Problem> {
     let bytes = config.storage.memory_bytes.0;
     let message = "storage.memory_bytes must be at least 32mb, or 0";
-    problem((1..MEMORY_BYTES_MIN).contains(&bytes), message, "0 is a quarter of the machine's")
+    problem((1..MEMORY_BYTES_MIN).contains(&bytes), message, "0 uses 25% of the available memory")
 }
 
 /// With less, not even the write buffers find room.
@@ -135,7 +151,7 @@ const MEMORY_BYTES_MIN: u64 = 32 << 20;
 fn trace(config: &Config) -> Option<Problem> {
     let is_http = |url: url::Url| ["http", "https"].contains(&url.scheme());
     let is_wrong = !url::Url::parse(&config.trace.url()?).is_ok_and(is_http);
-    let message = format!("trace.endpoint: '{}' is no URL of HTTP", config.trace.endpoint);
+    let message = format!("trace.endpoint: '{}' is not an HTTP URL", config.trace.endpoint);
     problem(is_wrong, message, "as in http://localhost:4318")
 }
 

@@ -51,7 +51,7 @@ pub enum SetError {
     },
 }
 
-/// One setting as people see it.
+/// A setting with its effective value.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
 pub struct Shown {
     /// `section.key`
@@ -167,8 +167,10 @@ impl Live {
             let text = row.value(&read.config).text();
             let outcome = match &origins[at] {
                 _ if text == row.value(&config).text() => continue,
-                origin @ &(Origin::Client | FILES_LIMIT) => format!("stays as it is by {origin}"),
-                _ if !row.is_live => "changes with the next start".into(),
+                origin @ &(Origin::Client | FILES_LIMIT) => {
+                    format!("is unchanged because it is set by {origin}")
+                }
+                _ if !row.is_live => "takes effect after a restart".into(),
                 _ => {
                     row.assign(&mut config, &text)?;
                     origins[at] = read.origins[at].clone();
@@ -181,7 +183,8 @@ impl Live {
             problems if problems.is_empty() => accept(&config)?,
             problems => return Err(in_one_line(problems)),
         }
-        self.provide_more_files(&config).map_err(|_| "server.clients_max needs too many files")?;
+        self.provide_more_files(&config)
+            .map_err(|_| "server.clients_max exceeds the limit on open files")?;
         sources.origins = origins;
         self.0.current.store(Arc::new(config));
         self.0.changed.send_replace(());

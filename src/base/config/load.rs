@@ -144,7 +144,11 @@ impl Merge {
                 let variables = SETTINGS.iter().map(Setting::variable);
                 let help = super::problem::nearest(name, variables);
                 let help = help.map(|near| format!("did you mean {near}?"));
-                self.problem(name.into(), "no setting has this variable".into(), help);
+                self.problem(
+                    name.into(),
+                    "this environment variable matches no setting".into(),
+                    help,
+                );
             }
         }
     }

@@ -10,9 +10,9 @@ const HEAD: &str = "\
 # no effect. Each setting can also be given as a variable TALUS_SECTION__KEY, or as an option of
 # `talus serve`: --set section.key=value. Order: defaults < this file < environment < options.
 #
-# Sizes: 64kb, 512mb, 2gb (1024s), or bytes. Durations: in the unit the name ends in, or with a
-# unit: 150ms, 5s, 1m. `talus config check FILE` tells what is wrong with a file, `talus config
-# show --origin` what is in effect and why.
+# Sizes are in bytes or binary units: 64kb, 512mb, 2gb. Durations use the unit in the setting's
+# name or an explicit unit: 150ms, 5s, 1m. `talus config check FILE` validates a file, and
+# `talus config show --origin` prints each effective value and its source.
 ";
 
 /// The documented file with all defaults.

@@ -196,332 +196,339 @@ const MB: u64 = 1 << 20;
 const GB: u64 = 1 << 30;
 
 settings! {
-    /// Redis clients: where they are served and how much each may use.
+    /// Listeners and limits for Redis clients.
     server: Server {
-        /// Addresses to listen on. Other machines reach the node only if an address of theirs is
-        /// here. A leading `-` means: no matter if this machine does not have the address.
+        /// Addresses to listen on. Add a non-loopback address to accept remote connections. An address with a
+        /// leading `-` is skipped if it is unavailable.
         bind: Words = "127.0.0.1 -::1" .redis("bind").flag("bind", "ADDRESS...");
-        /// Port for Redis clients. Other nodes are served 10000 above, HTTP 15000 above, by default.
-        /// 0 is none: then `tls.port` takes its place.
+        /// Port for Redis clients. By default, the Raft port is this port plus 10000 and the HTTP port is
+        /// this port plus 15000. 0 disables it, and `tls.port` is used instead.
         port: u16 = "6379" .redis("port").flag("port", "PORT").within(0, 65535);
-        /// What a node that does not lead does with a request for keys. `forward`: it serves it, so
-        /// any client may use any node. `redirect`: it answers `-MOVED` as a node of Redis Cluster
-        /// does, which only clients of clusters understand. The same on all nodes, please.
+        /// How a node that is not the leader handles requests for keys. With `forward` it serves them, so any
+        /// client can use any node. With `redirect` it returns `-MOVED`, which requires a Redis Cluster
+        /// client. Use the same value on all nodes.
         routing: Routing = "forward" .redis("cluster-enabled");
-        /// The name under which clients of Sentinel ask for the master. The same on all nodes, please.
+        /// Master name that Sentinel clients ask for. Use the same value on all nodes.
         sentinel_name: String = "mymaster";
-        /// A port that is a Sentinel and serves no data, usually 26379; 0 is none. Sentinel's
-        /// questions are answered at `port` in any case. It speaks TLS if it names ports of TLS.
+        /// Port that serves only Sentinel commands, usually 26379; 0 disables it. Sentinel commands also work
+        /// on `port`. It uses TLS if the node advertises TLS ports.
         sentinel_port: u16 = "0";
-        /// Connections the kernel may hold before they are accepted.
+        /// Maximum number of connections waiting in the kernel to be accepted.
         backlog: u32 = "511" .redis("tcp-backlog").within(1, 65535);
-        /// Connections at a time; more are told so and closed. Lowered at the start if the hard
-        /// limit of open files (`ulimit -Hn`) allows no more.
+        /// Maximum number of client connections. Further connections receive an error and are closed. Reduced
+        /// at startup if the hard limit on open files (`ulimit -Hn`) is too low.
         clients_max: u32 = "10000" .redis("maxclients").within(1, 1_000_000).live();
-        /// Idle clients are disconnected after this; 0 is never.
+        /// Idle time after which a client is disconnected; 0 disables the timeout.
         idle_timeout_s: Seconds = "0" .redis("timeout").within(0, 2_147_483_647).live();
-        /// Idle connections are probed after this, so that dead clients are noticed; 0 is never.
+        /// Idle time after which TCP keepalive probes check for a dead client; 0 disables them.
         keepalive_s: Seconds = "300" .redis("tcp-keepalive").within(0, 2_147_483_647).live();
-        /// The longest argument of a request, and with it the longest string value.
+        /// Maximum size of a request argument, and therefore of a string value.
         bulk_bytes_max: Bytes = "512mb" .redis("proto-max-bulk-len").within(MB, 512 * MB).share(16).live();
-        /// What a client may have sent that is not yet executed; above, it is disconnected.
+        /// Maximum size of a client's unprocessed input. A client that exceeds it is disconnected.
         query_buffer_bytes_max: Bytes = "1gb" .redis("client-query-buffer-limit").within(MB, 1024 * GB).share(8).live();
-        /// Replies that may wait unsent, by class of clients: hard limit, soft limit and for how
-        /// many seconds the soft one may be exceeded; 0 is no limit. A client above is disconnected.
-        /// That of `pubsub` is for messages of channels.
+        /// Output buffer limits per client class: hard limit, soft limit, and seconds for which the soft
+        /// limit may be exceeded; 0 means no limit. A client that exceeds them is disconnected. The `pubsub`
+        /// class applies to channel messages.
         output_limits: OutputLimits = "normal 0 0 0 replica 256mb 64mb 60 pubsub 32mb 8mb 60" .redis("client-output-buffer-limit").live();
-        /// Which changes of keys are published to the subscribers at this node, whichever node
-        /// made them, in Redis's letters: `KEA` is nearly all, empty is none.
+        /// Keyspace notifications published to this node's subscribers, for writes through any node. Uses
+        /// Redis's event classes: `KEA` enables nearly all, and empty disables them.
         keyspace_events: EventClasses = "" .redis("notify-keyspace-events").live();
-        /// The read level of a new connection: linearizable, lease, session, `bounded MILLISECONDS` or
-        /// stale. Any but the first gives something up for speed; /docs/clients.html says what.
+        /// Read consistency level of a new connection: linearizable, lease, session, `bounded MILLISECONDS`
+        /// or stale. All but the first trade guarantees for speed; see /docs/clients.html.
         read_consistency: Consistency = "linearizable" .live();
-        /// Databases for SELECT. Equal on all nodes.
+        /// Number of databases for SELECT. Must be the same on all nodes.
         databases: u32 = "16" .redis("databases").within(1, 16384);
-        /// Password of the default user at this node, while ACL has given it none for all nodes;
-        /// empty is none.
+        /// Password of the default user on this node, unless ACL has set a cluster-wide password for that
+        /// user. Empty means no password.
         password: String = "" .redis("requirepass").secret().live();
-        /// Without a password, refuse clients that do not come over a loopback address. Refuse nodes
-        /// without TLS unless they are on this machine or on that of a member.
+        /// Reject non-loopback clients while no password is set. Also reject peers without TLS, unless they
+        /// connect from this host or from a member's host.
         protected_mode: bool = "true" .redis("protected-mode").live();
-        /// File of users in Redis's format, for ACL LOAD and ACL SAVE; empty is none. At the start its
-        /// users are taken over only by a cluster that never had any: the log keeps them.
+        /// ACL file in Redis's format, for ACL LOAD and ACL SAVE; empty means none. Users are replicated, so
+        /// the file is loaded at startup only if the cluster has never had users.
         acl_file: String = "" .redis("aclfile");
-        /// Channels of users that are made at this node: resetchannels (none) or allchannels.
+        /// Default channel permissions of users created through this node: resetchannels (none) or
+        /// allchannels.
         acl_channels: Channels = "resetchannels" .redis("acl-pubsub-default").live();
-        /// Threads that serve connections; 0 is one for every two cores, at least one: consensus,
-        /// the log and the data have threads of their own. A single one does it together with the
-        /// one of consensus while this node votes alone, unless it has shards and many clients.
+        /// Number of threads for client connections; 0 means one per two cores, at least one. Raft, the log
+        /// and storage have their own threads. With one thread, a single-voter node also serves connections
+        /// on the Raft thread, unless it has shards and many clients.
         io_threads: u32 = "0" .redis("io-threads").within(0, 128);
     }
-    /// This node: its files, its name, the cluster it belongs to.
+    /// Data directory, address and cluster membership of this node.
     node: Node {
-        /// Directory of everything the node keeps. One node, one directory.
+        /// Data directory. Each node needs its own.
         data_dir: String = "./data" .redis("dir").flag("data-dir", "DIR");
-        /// HOST or HOST:PORT under which clients and other nodes reach this node. Empty: the
-        /// address it listens on, or this machine's own if it listens on all.
+        /// HOST or HOST:PORT at which clients and peers reach this node. If empty, the node uses its listen
+        /// address, or the host's address when it listens on all interfaces.
         advertise: String = "" .flag("advertise", "HOST[:PORT]");
-        /// Name of the cluster a first node founds. For people; clusters differ by their id.
+        /// Display name for the cluster that this node bootstraps. Clusters are identified by ID.
         cluster_name: String = "default" .flag("cluster-name", "NAME");
-        /// Members (HOST:PORT of any of them) of the cluster to join. Empty: an empty directory
-        /// founds a cluster of its own. A member looks there for others that have moved.
+        /// HOST:PORT of one or more members of the cluster to join. If empty, a node without data bootstraps
+        /// a new cluster. Members also use it to find peers whose addresses have changed.
         join: Words = "" .flag("join", "HOST:PORT...");
-        /// For nodes that are all started alike: `node.join` names all, as each advertises itself. The
-        /// first founds the cluster when all others say that they are empty, too. An empty node takes
-        /// the place of the member at its address; one that was removed joins anew at its next start.
+        /// Form a cluster from identically configured nodes. `node.join` must list all advertised addresses.
+        /// The first node bootstraps the cluster once all others report that they are empty. An empty node
+        /// replaces the member at its address, and a removed node rejoins at its next start.
         unattended: bool = "false" .flag("unattended", "BOOL");
-        /// Password for the nodes that this one joins or follows, if they ask for one. Empty:
-        /// `server.password`, which is right where all nodes have the same.
+        /// Password for the nodes that this node joins or replicates from. If empty, `server.password` is
+        /// used.
         peer_password: String = "" .redis("masterauth").secret().live();
-        /// The user of that password, who needs `+talus|members`. Empty: the default user.
+        /// User for `node.peer_password`, which needs `+talus|members`. Empty means the default user.
         peer_user: String = "" .redis("masteruser").secret().live();
-        /// Join as a replica: a learner for good, which never votes.
+        /// Join as a read replica: a permanent learner that never votes.
         replica: bool = "false" .flag("replica", "BOOL");
-        /// Of the voters that could follow a leader, one with the lowest number does. One with 0
-        /// leads only while no other can, as when it alone has the end of the log.
+        /// Leader election priority. The eligible voter with the lowest number is preferred. A node with 0
+        /// leads only while no other can, for example when only it has the latest log entries.
         priority: u32 = "100" .redis("replica-priority").within(0, 2_147_483_647).live();
     }
-    /// HTTP: health, metrics, membership.
+    /// The HTTP API for health checks, metrics and membership.
     admin: Admin {
-        /// `auto` (loopback, 15000 above the port for Redis clients), `off`, or IP:PORT.
+        /// HTTP listen address: `auto` (loopback, client port plus 15000), `off`, or IP:PORT.
         listen: Listen = "auto" .flag("http", "IP:PORT");
-        /// If set, /metrics and requests below /v1 carry it as `Authorization: Bearer …`, or else a user
-        /// and password. Empty: from other machines they need a user, from this one nothing.
+        /// If set, /metrics and /v1 require this token as `Authorization: Bearer …`, or a user and password.
+        /// If empty, remote requests need a user and local requests need no credentials.
         token: String = "" .secret();
-        /// A request is given up after this. Changes of membership wait for data to be copied,
-        /// and go on by themselves when the request has been given up.
+        /// Timeout for HTTP requests. A membership change waits for data to be copied and continues after its
+        /// request times out.
         request_timeout_ms: Millis = "60000" .within(100, 3_600_000);
-        /// Connections at a time; more wait to be accepted.
+        /// Maximum number of HTTP connections. Further connections wait to be accepted.
         connections_max: u32 = "128" .within(1, 65535);
     }
-    /// Consensus. The same on all nodes, please.
+    /// Raft consensus. Use the same values on all nodes.
     raft: Raft {
-        /// Port for other nodes; 0 is 10000 above the port for Redis clients.
+        /// Port for peer traffic; 0 means the client port plus 10000.
         port: u16 = "0" .flag("raft-port", "PORT");
-        /// File with the cluster's secret: a line of at least 16 random characters, and a second one
-        /// while it is being replaced. With it nodes speak TLS, and let in only who has it too, or a
-        /// certificate under `tls.cluster`. The file is read again when it changes.
+        /// File with the cluster secret: one line of at least 16 random characters, and a second line during
+        /// rotation. Peers then use TLS and must have the secret or, with `tls.cluster`, a certificate. The
+        /// file is reloaded when it changes.
         secret_file: String = "" .flag("secret-file", "FILE");
-        /// While a running cluster gets a secret or `tls.cluster`, node by node: go on talking to
-        /// nodes that have neither, as if this one had neither.
+        /// Allow unencrypted, unauthenticated peer connections while a secret or `tls.cluster` is rolled out
+        /// to a running cluster.
         allow_plain: bool = "false";
-        /// An idle leader is heard from this often. Longer than the slowest fsync of a follower.
+        /// Heartbeat interval of the leader. Keep it longer than the slowest fsync of a follower.
         heartbeat_ms: Millis = "100" .within(10, 60_000);
-        /// A follower that hears nothing for `election_timeout_max_ms`, plus a random time between
-        /// both bounds, stands for election; without that random time if the leader's process is gone.
-        /// Reads at the level `lease` rely on it that no member has less here than the leader.
+        /// A follower starts an election when it has had no contact with the leader for
+        /// `election_timeout_max_ms` plus a random time between both bounds. It skips the random time if the
+        /// leader's process has exited. Lease reads require that no member has a lower value than the leader.
         election_timeout_min_ms: Millis = "400" .within(50, 300_000);
         /// See `election_timeout_min_ms`.
         election_timeout_max_ms: Millis = "800" .within(100, 600_000);
-        /// Waiting writes travel to the leader, and into one log entry, up to this many bytes at a
-        /// time.
+        /// Maximum size of a batch of writes that is forwarded to the leader or stored in one log entry.
         batch_bytes_max: Bytes = "1mb" .within(4 * KB, 64 * MB);
-        /// A single write larger than this is refused, whatever `server.bulk_bytes_max` lets in.
+        /// Maximum size of a single write, regardless of `server.bulk_bytes_max`.
         entry_bytes_max: Bytes = "64mb" .within(MB, ENTRY_BYTES_MAX).share(32);
-        /// Log entries proposed and not yet applied, at a time.
+        /// Maximum number of log entries that are proposed but not yet applied.
         inflight_entries_max: u32 = "16" .within(1, 4096);
-        /// Batches of this node's writes that are not yet answered by the leader, at a time.
+        /// Maximum number of this node's write batches that await the leader's reply.
         inflight_batches_max: u32 = "4" .within(1, 255);
-        /// A write not applied within this is answered with `-UNCERTAIN`.
+        /// A write that is not applied within this time returns `-UNCERTAIN`.
         write_timeout_ms: Millis = "5000" .within(100, 600_000);
-        /// Writes are answered with `-NOREPLICAS` while fewer other members than this, voters or not,
-        /// have answered the leader lately. They need a quorum in any case.
+        /// Writes return `-NOREPLICAS` unless at least this many other members, including learners, have
+        /// recently responded to the leader. Writes always need a quorum as well.
         replicas_min: u32 = "0" .redis("min-replicas-to-write").within(0, 2_147_483_647).live();
-        /// How long ago that may be; 0 turns `replicas_min` off.
+        /// Maximum age of a response that counts for `replicas_min`; 0 disables that check.
         replica_silence_max_s: Seconds = "10" .redis("min-replicas-max-lag").within(0, 2_147_483_647).live();
-        /// A read not confirmed by a quorum within this is answered with `-CLUSTERDOWN`.
+        /// A read that a quorum does not confirm within this time returns `-CLUSTERDOWN`.
         read_timeout_ms: Millis = "3000" .within(100, 600_000);
-        /// Reads that wait to be confirmed, at a time; more are answered with `-BUSY`.
+        /// Maximum number of reads waiting for confirmation. Further reads return `-BUSY`.
         reads_max: u32 = "65536" .within(1, 16_777_216);
-        /// Size of one file of the log. Files are zeroed ahead, so that an fsync does not wait for
-        /// the file system's own journal, and used again. A start reads them one by one into memory.
+        /// Size of a Raft log segment. Segments are zero-filled in advance and recycled, so that fsync does
+        /// not wait for the file system journal. Startup reads one segment at a time into memory.
         log_segment_bytes: Bytes = "64mb" .within(MB, 4 * GB).share(8).of_disk(128);
-        /// The newest entries stay readable in memory up to this size.
+        /// Size of the in-memory cache of recent log entries.
         log_cache_bytes: Bytes = "64mb" .within(64 * KB, 64 * GB).share(16);
-        /// A snapshot is taken when the log has grown by this much …
+        /// Log growth that triggers a snapshot.
         snapshot_log_bytes: Bytes = "512mb" .within(MB, 1024 * GB).share(2).of_disk(16);
-        /// … and, if it has grown at all, this often.
+        /// Maximum time between snapshots, if the log has grown.
         snapshot_interval_s: Seconds = "3600" .within(1, 31_536_000);
-        /// More snapshots: pairs of seconds and changes of keys, both since the last save. Writes are
+        /// Additional snapshot triggers, as pairs of seconds and key changes since the last save. Writes are
         /// durable without them.
         snapshot_points: SavePoints = "" .redis("save").live();
-        /// Log kept behind a snapshot for members that were away. For one that is slow, or is being
-        /// sent a snapshot, up to four times as much is kept; beyond that it needs a newer snapshot.
-        /// The place of each entry is in memory: of small entries that is up to a fifth of the log.
+        /// Amount of log retained before a snapshot, so that unreachable members can catch up. Up to four
+        /// times as much is retained for a member that is slow or is receiving a snapshot; beyond that it
+        /// needs a newer snapshot. With small entries, the in-memory index takes up to 20% of the log's size.
         log_keep_bytes: Bytes = "256mb" .redis("repl-backlog-size").within(MB, 1024 * GB).share(4).of_disk(32).live();
-        /// A snapshot is sent no faster than this per second; 0 is no limit.
+        /// Rate limit for sending a snapshot, per second; 0 means no limit.
         snapshot_bytes_per_s: Bytes = "0";
-        /// Threads for the consensus of all shards, and for the traffic between nodes; 0 is one for every four cores, at
+        /// Number of threads for Raft and peer traffic, shared by all shards; 0 means one per four cores, at
         /// least one.
         threads: u32 = "0" .within(0, 128);
-        /// How far a learner may be behind, in log entries, when it becomes a voter.
+        /// Maximum lag, in log entries, at which a learner can be promoted to voter.
         catch_up_entries_max: u64 = "1024" .within(1, 1_000_000_000);
         /// How long a promotion waits for the learner to catch up.
         catch_up_timeout_ms: Millis = "60000" .within(100, 3_600_000);
-        /// How long a change of membership may take to be committed.
+        /// Timeout for committing a membership change.
         change_timeout_ms: Millis = "10000" .within(100, 600_000);
-        /// How long a transfer of leadership may take. Writes wait meanwhile.
+        /// Timeout for a leadership transfer. Writes wait during the transfer.
         transfer_timeout_ms: Millis = "5000" .within(100, 60_000);
-        /// The leader compares all data of all replicas once in this time, a few slots at a time, and
-        /// takes one out of service that differs from the majority; 0 is never.
+        /// Period in which the leader compares all data across replicas, a few slots at a time. A replica
+        /// that differs from the majority is taken out of service. 0 disables verification.
         verify_interval_s: Seconds = "86400" .within(0, 31_536_000).live();
     }
-    /// Encryption, and certificates; `talus tls init` makes some. Files are in PEM, and are read again
-    /// when they change: connections that are open stay.
+    /// TLS and certificates, which `talus tls init` can generate. Files are in PEM format and are
+    /// reloaded when they change, without closing connections.
     tls: Tls {
-        /// Port for Redis clients that speak TLS; 0 is none.
+        /// TLS port for Redis clients; 0 disables it.
         port: u16 = "0" .redis("tls-port").flag("tls-port", "PORT");
-        /// This node's certificate, followed by those between it and the CA.
+        /// This node's certificate, followed by any intermediate certificates.
         cert_file: String = "" .redis("tls-cert-file").live();
-        /// Its private key, without a passphrase.
+        /// Private key of the certificate, without a passphrase.
         key_file: String = "" .redis("tls-key-file").live();
-        /// The CAs whose certificates of clients and nodes are believed.
+        /// Trusted CA certificates for verifying clients and peers.
         ca_cert_file: String = "" .redis("tls-ca-cert-file").live();
         /// Whether Redis clients need a certificate: yes, optional or no.
         auth_clients: ClientCertificates = "yes" .redis("tls-auth-clients").live();
-        /// Nodes speak TLS, and let in whoever has a certificate of the CA that is good for a server,
-        /// under whichever name. So it takes a CA of the cluster's own; with another, use a secret.
+        /// Use mutual TLS between nodes. Any server certificate issued by the CA is accepted, regardless of
+        /// its name, so the CA must be dedicated to this cluster. With a shared CA, use `raft.secret_file`
+        /// instead.
         cluster: bool = "false" .redis("tls-cluster");
-        /// The addresses of `node.join` and REPLICAOF are ports of TLS, and this node names its own
-        /// `tls.port` to members and clients. Needed on all members where `server.port` is 0.
+        /// Connect to the addresses in `node.join` and REPLICAOF with TLS, and advertise `tls.port` to
+        /// members and clients. Required on all members if `server.port` is 0.
         replication: bool = "false" .redis("tls-replication");
-        /// HTTP is served over TLS only. Its clients need no certificate.
+        /// Serve HTTP over TLS only. HTTP clients need no certificate.
         http: bool = "false";
     }
     /// The keyspace on disk and in memory.
     storage: Storage {
-        /// Memory for data: rows ready to be answered, blocks of files, write buffers. Divided by
-        /// the store, and taken only as it is needed. 0 is a quarter of what this machine has, or of
-        /// the tightest limit of a control group that this process is in; otherwise at least 32mb.
+        /// Memory budget for the row cache, block cache and write buffers, allocated on demand. 0 means 25%
+        /// of the host's memory or of the lowest cgroup limit. Other values must be at least 32mb.
         memory_bytes: Bytes = "0" .within(0, 64 * 1024 * GB);
-        /// Changes are in the log at once; the disk store gets them in bulk, no later than this.
-        /// Shards that have closed their files take turns, and may be later.
+        /// Maximum delay before changes are written back to RocksDB. They are already durable in the Raft
+        /// log. Suspended shards reopen one at a time and can take longer.
         drain_after_ms: Millis = "5000" .within(10, 60_000);
-        /// Size of one write buffer of the disk store, which becomes one file. Many shards have smaller ones.
+        /// Size of one RocksDB memtable, which is flushed to one file. Reduced on nodes with many shards.
         memtable_bytes: Bytes = "32mb" .within(MB, 4 * GB);
-        /// Strings up to this length are kept with their key, longer ones in chunks.
+        /// Strings up to this length are stored with their key. Longer strings are stored in chunks.
         inline_bytes_max: Bytes = "64kb" .within(64, storage::INLINE_BYTES_MAX);
-        /// Keys past their deadline are looked for this often …
+        /// Interval between sweeps for expired keys.
         sweep_interval_ms: Millis = "100" .within(10, 60_000).live();
-        /// … and this many removed at a time.
+        /// Maximum number of expired keys removed in one batch.
         sweep_keys_max: u32 = "1000" .within(1, 100_000).live();
-        /// Size of the table, 8 bytes an entry, that tells when and how often keys were used. Keys
-        /// that share an entry seem less idle than they are. A table beyond the processor's cache
-        /// costs each command a read from memory.
+        /// Number of 8-byte entries in the table of key access times and frequencies. Keys that share an
+        /// entry appear less idle than they are. A table larger than the CPU cache adds a cache miss to each
+        /// command.
         usage_keys: u32 = "65536" .within(1, 1 << 28);
-        /// Size of the data on the leader's disk, without log and snapshots; 0 is any. Above, writes
-        /// that may add to it are answered with `-OOM`. With an `eviction_policy`, keys are deleted
-        /// for good instead, and `-OOM` comes at twice the size. Set it alike on all nodes.
+        /// Maximum size of the data on the leader's disk, excluding log and snapshots; 0 means no limit.
+        /// Above it, writes that can add data return `-OOM`. With an `eviction_policy`, keys are permanently
+        /// deleted instead, and `-OOM` starts at twice the limit. Use the same value on all nodes.
         data_bytes_max: Bytes = "0" .redis("maxmemory").live();
-        /// A disk is full when less is free, in bytes or as a percentage of it, beyond what flushes and
-        /// compactions need. Unless a majority of the voters has room, writes that may add to the data
-        /// are answered with `-MISCONF`; deletions and reads go on.
+        /// Minimum free disk space, in bytes or as a percentage of the disk, in addition to what flushes and
+        /// compactions need. Unless a majority of voters has this much, writes that can add data return
+        /// `-MISCONF`. Reads and deletions continue.
         disk_free_min: Portion = "512mb" .of_disk(10).live();
-        /// Size of a file that is given up when others have filled the disk, so that the node can still
-        /// start and delete; 0 is none.
+        /// Size of a reserve file that is released when the disk fills up, so that the node can still start
+        /// and delete data; 0 disables it.
         disk_reserve_bytes: Bytes = "256mb" .of_disk(8);
-        /// A file to which SAVE and BGSAVE also write all data as RDB, outside of the data directory;
-        /// empty is none. Nothing ever reads it: it is for scripts that expect Redis's dump.rdb.
+        /// Background I/O throttle: the percentage of time that each compaction, key scan, snapshot checksum
+        /// or file deletion may run. Lower values favor write latency, higher values speed up shard splits,
+        /// and 100 disables throttling. The throttle is bypassed when a write stall is near, disk space is
+        /// needed or a store is closing.
+        background_io_percent: u32 = "50" .within(10, 100).live();
+        /// File outside the data directory to which SAVE and BGSAVE also export all data as RDB; empty
+        /// disables the export. Talus never reads it. It is for scripts that expect Redis's dump.rdb.
         rdb_file: String = "";
-        /// For caches: while all databases together have more keys than this, the leader deletes
-        /// some for good, by `eviction_policy`. 0 is never. Set both alike on all nodes.
+        /// Number of keys, across all databases, above which the leader permanently deletes keys according to
+        /// `eviction_policy`; 0 means no limit. Use the same limit and policy on all nodes.
         evict_above_keys: u64 = "0" .live();
         /// noeviction, allkeys-lru, allkeys-lfu, allkeys-random, volatile-lru, volatile-lfu,
         /// volatile-random or volatile-ttl, as in Redis.
         eviction_policy: EvictionPolicy = "noeviction" .redis("maxmemory-policy").live();
     }
-    /// Several Raft groups, each with a range of the slots; `talus cluster split` and `balance` are the
-    /// way by hand. The same on all nodes, please.
+    /// Sharding: each shard is a Raft group that owns a range of slots. For manual control, use
+    /// `talus cluster split` and `balance`. Use the same values on all nodes.
     shards: Shards {
-        /// A cluster that has never been split is split into so many. That cannot be undone, and from
-        /// then on a transaction or a script has to stay within one shard.
+        /// Number of shards to split an unsharded cluster into. Splitting cannot be undone, and afterwards
+        /// each transaction or script must stay within one shard.
         count: u32 = "1" .within(1, 1024).flag("shards", "COUNT");
-        /// So many nodes have a replica of a shard that votes, if there are as many.
+        /// Number of voting replicas per shard, if the cluster has enough nodes.
         voters: u32 = "3" .within(1, 7).live();
-        /// A shard that has grown above this is split in the middle; 0 is never.
+        /// Size above which a shard is split in half; 0 disables automatic splits.
         split_bytes: Bytes = "0" .live();
-        /// Whether replicas are moved unasked until the nodes have about as much, as when one has joined.
+        /// Rebalance replicas across nodes automatically, for example after a node joins.
         balance: bool = "false" .live();
-        /// A replica that moves, or has fallen far behind, gets its data no faster than this per second; 0 is no limit.
-        /// `raft.snapshot_bytes_per_s` holds, too.
+        /// Rate limit, per second, for copying data to a replica that is moving or far behind; 0 means no
+        /// limit. `raft.snapshot_bytes_per_s` also applies.
         move_bytes_per_s: Bytes = "32mb" .live();
-        /// Whether the commands of a pipeline take effect in their order even if they are of different shards. Then each
-        /// waits for the one before, unless both are of one slot. Otherwise shards work on their parts at the same time.
+        /// Preserve the order of pipelined commands across shards. Each command then waits for the previous
+        /// one, unless both use the same slot. Otherwise shards execute their commands concurrently.
         keep_order: bool = "false" .live();
-        /// A replica that has not needed its files for so long, or at most twice that, closes them and frees half a megabyte.
-        /// The next request that needs them takes some milliseconds longer. 0 keeps all open.
+        /// A replica whose files are unused for one to two times this period closes them, which frees about
+        /// 0.5 MB. Reopening adds a few milliseconds to the next request that needs them. 0 keeps all files
+        /// open.
         suspend_after_ms: Millis = "30000" .live();
     }
 
-    /// Backups, and the archive of the log; `talus backup` takes, schedules and restores them. The same on
-    /// all nodes, please.
+    /// Backups and log archiving for point-in-time recovery; see `talus backup`. Use the same values on
+    /// all nodes.
     backup: Backup {
-        /// Where they go: a directory that all nodes share, or s3://BUCKET/PATH, gs://… or az://…, with
-        /// credentials in the environment. From the first backup on, the log is archived there, too.
+        /// Backup destination: a directory shared by all nodes, or s3://BUCKET/PATH, gs://… or az://…, with
+        /// credentials in the environment. Log archiving starts there with the first backup.
         location: String = "" .flag("backup-location", "LOCATION");
-        /// File with at least 32 random characters, by which all of it is encrypted; empty is none.
-        /// Nothing can be restored without it. Another key needs another location.
+        /// File with an encryption key of at least 32 random characters; empty disables encryption. Backups
+        /// cannot be restored without the key. A new key requires a new location.
         key_file: String = "" .flag("backup-key-file", "FILE");
-        /// A backup is written, and read to be verified, no faster than this per second; 0 is no limit.
+        /// Rate limit for writing and verifying a backup, per second; 0 means no limit.
         bytes_per_s: Bytes = "64mb" .live();
-        /// So many verified backups are kept, and the log from the oldest of them on.
+        /// Number of verified backups to retain. The archived log is retained from the oldest of them.
         keep: u32 = "7" .within(1, 10_000).live();
-        /// Where a backup is restored to be verified, which takes as much room as the data. Empty: in
-        /// the data directory.
+        /// Directory in which backups are restored for verification. It needs as much disk space as the data.
+        /// Empty means the data directory.
         verify_dir: String = "";
     }
-    /// What all clients together may use.
+    /// Resource limits shared by all clients.
     limits: Limits {
-        /// Bytes of requests that wait to be executed. Above, new ones are answered with `-BUSY`.
+        /// Maximum total size of requests waiting to be executed. Further requests return `-BUSY`.
         pending_bytes_max: Bytes = "256mb" .within(MB, 64 * GB).share(16);
-        /// Bytes of requests that are arriving, of queues of MULTI, and of replies that clients have
-        /// yet to take; the first 256kb of each client are not counted. Above, who wants more waits,
-        /// and after a while is answered with `-BUSY`.
+        /// Memory limit for incoming requests, MULTI queues and unsent replies, excluding the first 256kb of
+        /// each client. At the limit, a client that needs more waits and eventually receives `-BUSY`.
         clients_bytes_max: Bytes = "512mb" .within(MB, 1024 * GB).share(8).live();
-        /// A lower limit for the same, in bytes or as a percentage of `storage.data_bytes_max`; 0 is none.
+        /// Optional lower value for `clients_bytes_max`, in bytes or as a percentage of
+        /// `storage.data_bytes_max`; 0 disables it.
         clients_portion: Portion = "0" .redis("maxmemory-clients").live();
-        /// Bytes of messages of PUBLISH that wait to be sent to another node. Above, the subscribers there
-        /// miss new ones.
+        /// Maximum size of PUBLISH messages queued for another node. Above it, subscribers on that node miss
+        /// new messages.
         messages_bytes_max: Bytes = "32mb" .within(MB, 512 * MB).share(64);
-        /// Keys that clients of this node have read under CLIENT TRACKING; 0 is any number. Above,
-        /// clients are told to drop some from their caches …
+        /// Maximum number of keys that this node tracks for CLIENT TRACKING; 0 means no limit. Above it, the
+        /// node invalidates some keys.
         tracked_keys_max: u64 = "1000000" .redis("tracking-table-max-keys").live();
-        /// … and also when remembering them takes more memory than this.
+        /// Memory limit for CLIENT TRACKING. Above it, the node invalidates some keys.
         tracked_bytes_max: Bytes = "128mb" .within(MB, 64 * GB).share(64).live();
-        /// What one write or transaction may cost when it is applied, for which all others wait: in
-        /// steps of about a nanosecond, of which each byte that it writes takes one. One that takes
-        /// more fails as a whole. It also limits SORT_RO, and reads by scripts, of JSON and of filters.
+        /// Work budget for applying one write or transaction, which blocks other writes. A step is about one
+        /// nanosecond, and each written byte costs one step. A request that exceeds the budget fails as a
+        /// whole. The budget also limits SORT_RO, read-only scripts, and JSON and filter reads.
         request_steps_max: u64 = "1000000000" .within(1_000_000, 1_000_000_000_000).share(8);
-        /// While a script that only reads has run for longer, its node answers BUSY as Redis does,
-        /// until SCRIPT KILL or 60 times the steps above. With 0 all others are served meanwhile.
+        /// When a read-only script runs longer than this, the node returns BUSY as Redis does, until SCRIPT
+        /// KILL or until the script has used 60 times `request_steps_max`. With 0, other clients are still
+        /// served.
         script_busy_ms: Millis = "0" .redis("busy-reply-threshold").live();
-        /// Where the data is larger than the memory for it: how many keys or pages of collections
-        /// one write or transaction may be expected to read from the disk. So many take all of
-        /// its steps. The default is two seconds of a disk that needs 0.1 ms for each.
+        /// Maximum estimated number of keys or collection pages that one write or transaction reads from disk
+        /// when the data exceeds memory. This many reads use its entire work budget. The default equals two
+        /// seconds at 0.1 ms per read.
         request_disk_reads_max: u64 = "20000" .within(1000, 1_000_000_000).live();
     }
-    /// The log for people.
+    /// The server log and diagnostic logs.
     log: Log {
         /// error, warn, info, debug or trace. Values and passwords are not logged at any level.
         level: Level = "info" .redis("loglevel").flag("log-level", "LEVEL").live();
-        /// File that it is appended to; empty is standard error. SIGHUP opens it again, for rotation.
+        /// Log file to append to; empty means standard error. SIGHUP reopens it for log rotation.
         file: String = "" .redis("logfile").flag("log-file", "FILE");
         /// text, json, or auto: text on a terminal, JSON elsewhere.
         format: LogFormat = "auto" .flag("log-format", "FORMAT");
-        /// Requests that took longer than this to execute are kept for SLOWLOG; -1 keeps none.
+        /// Execution time above which a request is recorded in SLOWLOG; -1 disables recording.
         slower_than_us: i64 = "10000" .redis("slowlog-log-slower-than").live();
-        /// How many of them are kept.
+        /// Maximum number of SLOWLOG entries.
         slow_entries_max: u32 = "128" .redis("slowlog-max-len").within(0, 100_000).live();
-        /// How many denied requests and logins are kept for ACL LOG.
+        /// Maximum number of denied requests and logins in ACL LOG.
         denials_max: u32 = "128" .redis("acllog-max-len").within(0, 10_000).live();
-        /// Requests, and stages of writes, that took at least this long are kept for LATENCY; 0 keeps none.
+        /// Minimum duration of a request or write stage that LATENCY records; 0 disables recording.
         spike_threshold_ms: Millis = "0" .redis("latency-monitor-threshold").live();
     }
-    /// Traces of requests, for OpenTelemetry. Set the endpoint on all nodes.
+    /// OpenTelemetry request tracing. Set the endpoint on all nodes.
     trace: Trace {
-        /// The collector's URL for OTLP over HTTP, such as `http://localhost:4318`; empty: nothing is traced.
+        /// OTLP/HTTP URL of the collector, such as `http://localhost:4318`; empty disables tracing.
         endpoint: String = "";
-        /// One request in so many is traced; those of a pipeline that are carried out together count as one.
+        /// Trace one in N requests. Pipelined requests that execute together count as one.
         one_in: u32 = "1000" .within(1, 1_000_000_000).live();
     }
 }

@@ -153,8 +153,10 @@ fn wrong_variables_and_options_are_found() {
     let wrong = load(None, &[("TALUS_SERVER__PROT", "1"), ("TALUS_CONFIG", "x")], &[("prot", "1")]);
     let wrong: Vec<String> =
         wrong.expect_err("it is wrong").iter().map(Problem::to_string).collect();
-    let expected =
-        ["TALUS_SERVER__PROT: no setting has this variable", "--prot: unknown setting 'prot'"];
+    let expected = [
+        "TALUS_SERVER__PROT: this environment variable matches no setting",
+        "--prot: unknown setting 'prot'",
+    ];
     assert_eq!(wrong, expected);
     let hidden = load(None, &[("TALUS_SERVER__PASSWORD", "geheim")], &[("raft.port", "x")]);
     let hidden = hidden.map(|_| ()).expect_err("it is wrong");

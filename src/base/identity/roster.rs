@@ -83,7 +83,7 @@ impl Roster {
             self.running().iter().map(|(shard, it)| self.dir_of(*shard, it.member)).collect();
         let missing = |path: &Path| {
             io::Error::other(format!(
-                "{}: missing, and this node has lived with it",
+                "{}: missing from this node's existing data directory",
                 path.display()
             ))
         };

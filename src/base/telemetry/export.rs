@@ -75,12 +75,17 @@ impl Metrics {
         let (rejected, failed) = (by_command(|it| &it.rejected), by_command(|it| &it.failed));
         let errors = self.errors(Counter::get).into_iter();
         let labelled = [
-            times("write_stage_seconds", &["stage"], "Where writes spend their time", writes),
-            times("read_stage_seconds", &["stage"], "Where reads spend their time", reads),
-            times("command_seconds", &["command"], "How long commands took", called),
-            counts("commands_rejected", &["command"], "Commands refused unexecuted", rejected),
+            times("write_stage_seconds", &["stage"], "Write latency by stage", writes),
+            times("read_stage_seconds", &["stage"], "Read latency by stage", reads),
+            times("command_seconds", &["command"], "Command execution time", called),
+            counts(
+                "commands_rejected",
+                &["command"],
+                "Commands rejected before execution",
+                rejected,
+            ),
             counts("commands_failed", &["command"], "Commands answered with an error", failed),
-            counts("errors", &["kind"], "Errors replied, by their first word", errors),
+            counts("errors", &["kind"], "Error replies by prefix", errors),
         ];
         self.counters.all().map(counter).chain(labelled).collect()
     }

@@ -36,16 +36,16 @@ impl History {
 /// Something that happened to the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Event {
-    /// When, in milliseconds since 1970 by the clocks of the majority.
+    /// Unix time in milliseconds, according to the majority's clocks.
     pub time_ms: u64,
-    /// What.
+    /// The event type.
     pub kind: EventKind,
-    /// To whom.
+    /// The ID of the affected member.
     pub member: Option<u64>,
-    /// The same for people.
+    /// A human-readable description.
     #[schema(example = "node 2 at 10.0.0.2:6379 leads in term 3, after node 1")]
     pub text: String,
-    /// The cluster afterwards; none if it only concerns the machine of one member.
+    /// The topology after the event; absent if the event concerns only one member's host.
     pub topology: Option<Topology>,
 }
 
@@ -55,34 +55,34 @@ pub struct Event {
 pub enum EventKind {
     /// A member has started.
     Started,
-    /// A member leads.
+    /// A member became the leader.
     Leader,
-    /// Nobody leads.
+    /// The cluster has no leader.
     NoLeader,
     /// There is a new member.
     Joined,
     /// A member was removed.
     Left,
-    /// A member got a vote.
+    /// A learner became a voter.
     Promoted,
-    /// A member lost its vote.
+    /// A voter became a learner.
     Demoted,
-    /// A member does not answer.
+    /// A member is unreachable.
     Away,
-    /// It answers again.
+    /// A member is reachable again.
     Back,
     /// A member took a snapshot, or installed one.
     Snapshot,
     /// Something is wrong with the disk or the clock of a member.
     Trouble,
-    /// That is over.
+    /// A disk or clock problem was resolved.
     Mended,
-    /// One that a later version knows.
+    /// An event type from a newer version.
     #[serde(other)]
     Other,
 }
 
-/// Who is what.
+/// The roles of the members.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct Topology {
@@ -90,11 +90,11 @@ pub struct Topology {
     pub leader: Option<u64>,
     /// The term.
     pub term: u64,
-    /// Members with a vote.
+    /// IDs of the voters.
     pub voters: Vec<u64>,
-    /// Members without.
+    /// IDs of the learners.
     pub learners: Vec<u64>,
-    /// Those of both that do not answer.
+    /// IDs of the unreachable members.
     pub away: Vec<u64>,
 }
 

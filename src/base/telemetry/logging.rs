@@ -52,7 +52,7 @@ async fn report_dropped(output: Arc<Output>) {
     loop {
         tokio::time::sleep(Duration::from_secs(10)).await;
         if let lines @ 1.. = output.take_dropped() {
-            tracing::warn!(lines, "this log has a gap: its file or pipe did not keep up");
+            tracing::warn!(lines, "log lines were dropped because the log destination is too slow");
         }
     }
 }
@@ -60,8 +60,10 @@ async fn report_dropped(output: Arc<Output>) {
 async fn reopen(output: Arc<Output>, log: Log, mut hangups: Signal) {
     while hangups.recv().await.is_some() {
         match open(&log).map(|file| output.file.store(file)) {
-            Ok(()) => tracing::info!("SIGHUP: this log was opened again"),
-            Err(error) => tracing::warn!(%error, "SIGHUP: this log goes on in the old file"),
+            Ok(()) => tracing::info!("SIGHUP: reopened the log file"),
+            Err(error) => {
+                tracing::warn!(%error, "SIGHUP: cannot reopen log.file; still writing to the old file")
+            }
         }
     }
 }

@@ -94,9 +94,9 @@ fn send(exporter: &impl SpanExporter, spans: &Receiver<SpanData>, lost: &Counter
         let sent = futures::executor::block_on(exporter.export(batch));
         match (&sent, has_failed) {
             (Err(error), false) => {
-                tracing::warn!(%error, "traces do not reach their collector; start it, or mend trace.endpoint");
+                tracing::warn!(%error, "cannot export traces; start the collector or correct trace.endpoint");
             }
-            (Ok(()), true) => tracing::info!("traces reach their collector again"),
+            (Ok(()), true) => tracing::info!("trace export has resumed"),
             _ => {}
         }
         has_failed = sent.is_err();

@@ -190,7 +190,7 @@ fn made_up() -> Result<CertifiedKey, Box<dyn std::error::Error>> {
 /// When there is none, or one is cut short.
 pub fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
     let all = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>();
-    all.ok().filter(|all| !all.is_empty()).ok_or_else(|| "no whole certificates in PEM".into())
+    all.ok().filter(|all| !all.is_empty()).ok_or_else(|| "no complete PEM certificates".into())
 }
 
 fn roots(pem: &[u8]) -> Result<RootCertStore, String> {

@@ -81,7 +81,7 @@ impl Tls {
             return;
         }
         match Keys::of(&sources).map(|keys| self.keys.store(Arc::new(keys))) {
-            Ok(()) => tracing::info!("certificates and secrets were read again"),
+            Ok(()) => tracing::info!("reloaded certificates and secrets"),
             Err(why) => tracing::warn!("the old certificates and secrets stay in use: {why}"),
         }
         *seen = sources;

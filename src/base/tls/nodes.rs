@@ -114,7 +114,7 @@ impl<'k> Meeting<'k> {
     fn judge(&self, side: &[u8], proofs: &[u8]) -> Result<(), String> {
         // The `*` of RESP stands for a length of 42.
         if !proofs.len().is_multiple_of(PROOF_BYTES) {
-            return Err("it is no node".into());
+            return Err("the peer is not a Talus node".into());
         }
         let claim = self.claim(side);
         let is_proven = |secret| {

@@ -116,7 +116,7 @@ async fn a_client_cannot_borrow_the_certificate_of_its_node() {
         stream.write_all(&request).await.map(|()| stream)
     };
     let (_open, accepted) = tokio::join!(migrate, nodes::accept(&node, far));
-    assert_eq!(said(accepted), "it is no node");
+    assert_eq!(said(accepted), "not a Talus node");
 }
 
 #[test]
@@ -127,7 +127,10 @@ fn files_that_are_of_no_use_are_named() {
         (&[("raft.secret_file", "short")][..], "raft.secret_file: not one or two lines"),
         (&[("raft.secret_file", "\n")], "raft.secret_file: not one or two lines"),
         (&[("raft.secret_file", &three)], "raft.secret_file: not one or two lines"),
-        (&[("tls.ca_cert_file", &certificate[..99])], "tls.ca_cert_file: no whole certificates"),
+        (
+            &[("tls.ca_cert_file", &certificate[..99])],
+            "tls.ca_cert_file: no complete PEM certificates",
+        ),
         (&[("tls.cert_file", certificate), ("tls.key_file", "")], "key_file: no private key"),
         (&[("tls.cert_file", certificate), ("tls.key_file", &other.key)], "not the key of"),
     ] {

@@ -13,9 +13,7 @@ use talus_admin::Action;
 use talus_server::{Request, Server};
 
 fn say(reason: &str) {
-    tracing::info!(
-        "{reason}: handing leadership over if there is whom to, then closing log and data"
-    );
+    tracing::info!("{reason}: transferring leadership if possible, then shutting down");
 }
 
 /// The signals that a node heeds. Until they are listened to, they end it.

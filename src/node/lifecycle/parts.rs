@@ -133,7 +133,7 @@ impl Parts {
         self.heed_marks(replica).await;
         if original_is_gone {
             let (node, dir) = (replica.identity.node, self.data.path().display());
-            tracing::warn!(node, %dir, "the node lives here now; leave out --original-is-gone");
+            tracing::warn!(node, %dir, "this data directory is now the original; omit --original-is-gone from now on");
         }
         Ok(shards)
     }
@@ -152,7 +152,7 @@ impl Parts {
         };
         let path = self.data.path().display();
         let why = format!("{path}: belongs to cluster {own}, {address} to cluster {other}");
-        Err(Failure::new(why).help("join with an empty --data-dir, or go on without --join"))
+        Err(Failure::new(why).help("join with an empty --data-dir, or start without --join"))
     }
 
     async fn first_life(&self, listeners: &[TcpListener]) -> Result<Life, Failure> {
@@ -370,7 +370,7 @@ impl Parts {
         address: String,
     ) -> Result<Identity, ReplyError> {
         let closed = tokio::time::timeout(FOLLOW_MAX, old.router.close()).await;
-        closed.map_err(|_| refused("writes are still under way; try again"))?;
+        closed.map_err(|_| refused("writes are still in progress; try again"))?;
         refuse_to_follow(old)?;
         let joiner = Joiner::new(&self.peers, self.own_node(true), self.caller());
         let joined = joiner.join(std::slice::from_ref(&address), FOLLOW_MAX).await;
@@ -384,7 +384,9 @@ impl Parts {
         server.check_unsplit("REPLICAOF NO ONE")?;
         if !old.is_removed() {
             if old.consensus.status().voters.contains(&me) {
-                return Err(refused("this node is a voter; demote it first, it holds up a quorum"));
+                return Err(refused(
+                    "this node is a voter; demote it first, because it counts towards the quorum",
+                ));
             }
             leave(&old).await;
         }

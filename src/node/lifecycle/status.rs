@@ -94,6 +94,6 @@ pub(crate) async fn stop(server: &Arc<Server>, parts: &Parts) {
     };
     let flushed = tokio::task::spawn_blocking(close);
     if let Ok(Err(error)) = flushed.await {
-        tracing::warn!(%error, "not everything was flushed; the next start applies it again");
+        tracing::warn!(%error, "the final flush was incomplete; the next start replays the Raft log");
     }
 }

@@ -17,7 +17,7 @@ use talus_server::Server;
 /// Does nothing without systemd. A node serves whether or not it is heard.
 fn tell(states: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(states) {
-        tracing::warn!(%error, "systemd was not reached at NOTIFY_SOCKET");
+        tracing::warn!(%error, "cannot notify systemd at NOTIFY_SOCKET");
     }
 }
 
@@ -56,7 +56,7 @@ pub(crate) async fn reload(server: &Server) {
     tell(&[NotifyState::Reloading]);
     match talus_server::reload_settings(server).await {
         Ok(differences) => differences.iter().for_each(|it| tracing::info!("SIGHUP: {it}")),
-        Err(why) => tracing::warn!("SIGHUP: all settings stay as they are: {why}"),
+        Err(why) => tracing::warn!("SIGHUP: reload failed, settings are unchanged: {why}"),
     }
     tell(&[NotifyState::Ready]);
 }

@@ -51,7 +51,10 @@ pub(crate) fn release_reserve_if_needed(config: &Config, is_awaited: bool) -> Op
     if !is_needed || fs::remove_file(dir.join(RESERVE)).is_err() {
         return Some(disk);
     }
-    tracing::warn!(bytes, "the disk has run out; the reserve is in use");
+    tracing::warn!(
+        bytes,
+        "disk full: released the reserve file (storage.disk_reserve_bytes); free disk space"
+    );
     Disk::of(dir)
 }
 
@@ -83,7 +86,7 @@ fn measure(server: &Server) {
         && held != bytes
         && let Err(error) = allocate(&reserve, bytes)
     {
-        tracing::warn!(%error, "no reserve on this disk; set storage.disk_reserve_bytes to 0");
+        tracing::warn!(%error, "cannot allocate the disk reserve; set storage.disk_reserve_bytes to 0");
     }
 }
 
@@ -149,7 +152,7 @@ async fn hand_over(server: Arc<Server>) {
                 && let Some(roomy) = consensus.successor()
                 && let Err(error) = consensus.transfer_leader(Some(roomy)).await
             {
-                tracing::warn!(%error, "this node leads on, although its disk is full");
+                tracing::warn!(%error, "disk space is low, but the leadership transfer failed");
             }
         }
     }

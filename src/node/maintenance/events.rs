@@ -128,7 +128,9 @@ impl Seen {
         let tell = |text| tell(server, (Kind::Snapshot, Some(node), text), None);
         let (taken, received) = (counters.snapshots_taken.get(), counters.snapshots_received.get());
         if std::mem::replace(&mut self.snapshots_received, received) < received {
-            tell(format!("node {node} has installed a snapshot: the log that it lacked is gone"));
+            tell(format!(
+                "node {node} has installed a snapshot because the log entries it needed were purged"
+            ));
         }
         let is_due = self.snapshot_told.is_none_or(|at| at.elapsed() >= SNAPSHOTS_TOLD_EVERY);
         if is_due && taken > self.snapshots_taken {
@@ -161,8 +163,8 @@ fn quorum(topology: &Topology) -> Quorum {
 fn margin(topology: &Topology) -> String {
     let quorum @ Quorum { reachable, voters, spare, .. } = quorum(topology);
     match quorum.holds() {
-        true => format!("{reachable} of {voters} voters there, can lose {spare}"),
-        false => format!("{reachable} of {voters} voters there, no quorum"),
+        true => format!("{reachable} of {voters} voters reachable, can lose {spare}"),
+        false => format!("{reachable} of {voters} voters reachable, no quorum"),
     }
 }
 
@@ -178,8 +180,8 @@ fn changes_of_members(before: Option<&Topology>, after: &Topology, status: &Stat
         let part = match (votes(before), votes(after)) {
             (None, _) => Some((Kind::Joined, "has joined")),
             (_, None) => Some((Kind::Left, "was removed")),
-            (Some(false), Some(true)) => Some((Kind::Promoted, "has got a vote")),
-            (Some(true), Some(false)) => Some((Kind::Demoted, "has lost its vote")),
+            (Some(false), Some(true)) => Some((Kind::Promoted, "was promoted to voter")),
+            (Some(true), Some(false)) => Some((Kind::Demoted, "was demoted to learner")),
             _ => None,
         };
         let presence = match (before.away.contains(&id), after.away.contains(&id)) {
@@ -191,7 +193,7 @@ fn changes_of_members(before: Option<&Topology>, after: &Topology, status: &Stat
             let mut text = format!("{} {what} ({})", name(status, id), margin(after));
             text += &match (kind, quorum(after).holds()) {
                 (Kind::Away, true) => {
-                    format!("; start it, or if it is gone for good: talus cluster remove {id}")
+                    format!("; start it, or if it is permanently lost: talus cluster remove {id}")
                 }
                 // Nobody can be removed without a quorum.
                 (Kind::Away, false) => "; start it".into(),
@@ -209,7 +211,7 @@ fn change_of_leader(led: Option<(NodeId, u64)>, after: &Topology, status: &Statu
             true => "requests wait for an election",
             false => "requests fail until a majority is back: talus doctor",
         };
-        return (Kind::NoLeader, None, format!("nobody leads ({}); {help}", margin(after)));
+        return (Kind::NoLeader, None, format!("no leader ({}); {help}", margin(after)));
     };
     let before = led.filter(|(id, _)| *id != leader).map(|(id, _)| format!(", after node {id}"));
     let (name, before) = (name(status, leader), before.unwrap_or_default());
@@ -225,16 +227,20 @@ fn of_machine(consensus: &Consensus<Keyspace>) -> impl Iterator<Item = Trouble> 
     let node = consensus.node();
     let skew_ms = consensus.agreed_time_ms().abs_diff(wall_clock_ms());
     let clock = (skew_ms > SKEW_MS_MAX).then(|| Trouble {
-        what: format!("the clock of node {node} differs from the majority's, by which keys expire"),
-        help: "set it: timedatectl set-ntp true".into(),
+        what: format!(
+            "the clock of node {node} differs from the majority's, which determines key expiry"
+        ),
+        help: "synchronize it: timedatectl set-ntp true".into(),
     });
     let disk = (consensus.room() != Room::Enough).then(|| Trouble {
         what: format!("the disk of node {node} is full (storage.disk_free_min)"),
-        help: "make room on it".into(),
+        help: "free disk space".into(),
     });
     let stall = consensus.is_withdrawn().then(|| Trouble {
-        what: format!("the disk of node {node} finishes no write, so that node takes no part"),
-        help: "see whether it is full, frozen or broken".into(),
+        what: format!(
+            "the disk of node {node} is stalled, so the node has withdrawn from replication"
+        ),
+        help: "check whether the disk is full, frozen or faulty".into(),
     });
     clock.into_iter().chain(disk).chain(stall)
 }

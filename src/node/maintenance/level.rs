@@ -57,9 +57,9 @@ async fn known_by(replica: &Replica, id: NodeId, node: &Node) -> (NodeId, Option
 
 async fn propose(consensus: &Consensus<Keyspace>, seen: &Status, to: u32) {
     match consensus.write_among(seen, level::entry(to)).await {
-        Ok(()) => tracing::info!(level = to, "the feature level has risen: every member knows it"),
+        Ok(()) => tracing::info!(level = to, "raised the feature level, which all members support"),
         // Members or leader have changed. The next look tells whether it is still to be done.
-        Err(reason) => tracing::info!(level = to, %reason, "the feature level has not risen"),
+        Err(reason) => tracing::info!(level = to, %reason, "cannot raise the feature level"),
     }
 }
 

@@ -1,5 +1,6 @@
 //! Background tasks of a node: disk space, eviction, feature levels, events and replica verification.
 
+pub(crate) mod background_io;
 pub(crate) mod disk;
 pub(crate) mod events;
 pub(crate) mod evict;

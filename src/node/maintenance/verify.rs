@@ -243,7 +243,7 @@ pub(crate) async fn check_rebuild(
         State::Diverged => crate::shards::operator::check_dispensable(server, id).await,
         State::Unreachable => Err(MembershipError::Silent(id).into()),
         _ => Err(Refusal::new(Code::Conflict, format!("node {id} has not been found to differ"))
-            .help("`talus cluster verify` looks for that")),
+            .help("run `talus cluster verify` to compare the replicas")),
     }
 }
 

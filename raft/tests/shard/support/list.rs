@@ -18,8 +18,10 @@ const RECORD: &str = "record";
 pub struct State {
     pub items: Vec<Bytes>,
     record: Option<Bytes>,
-    /// How long it takes to write a checkpoint.
-    pub checkpoint_takes: Duration,
+    /// Checkpoints are not written while this is set.
+    pub checkpoints_hang: bool,
+    /// The number of checkpoints that have captured their state.
+    pub checkpoints_begun: usize,
     /// How long it takes to apply a chunk.
     pub apply_takes: Duration,
     /// So many more installations find no room.
@@ -81,9 +83,12 @@ impl StateMachine for List {
     }
 
     fn checkpointer(&mut self) -> io::Result<Checkpointer> {
-        let state = self.0.lock().clone();
+        let (state, shared) = (self.0.lock().clone(), Arc::clone(&self.0));
         Ok(Box::new(move |dir| {
-            std::thread::sleep(state.checkpoint_takes);
+            shared.lock().checkpoints_begun += 1;
+            while shared.lock().checkpoints_hang {
+                std::thread::sleep(Duration::from_millis(5));
+            }
             write(dir, &state)
         }))
     }

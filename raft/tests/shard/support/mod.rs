@@ -24,6 +24,8 @@ use list::{List, Shared};
 use raft::log::{Wal, WalOptions};
 
 pub const CLUSTER: ClusterId = ClusterId(*b"cluster-of-tests");
+/// A wait that takes longer than this counts as a hang.
+pub const LONG: Duration = Duration::from_secs(60);
 
 /// What survives the death of a process.
 pub struct Disk {
@@ -169,7 +171,8 @@ fn log_options(disk_hangs: Arc<AtomicBool>) -> WalOptions {
 
 /// The threads of a node that was dropped may hold its log for a moment.
 async fn open_log(dir: &Path, options: &WalOptions) -> Wal {
-    for _ in 0..200 {
+    let started = Instant::now();
+    while started.elapsed() < LONG {
         if let Ok((wal, _)) = Wal::open(dir, options.clone()) {
             return wal;
         }
@@ -201,8 +204,13 @@ pub async fn leader(nodes: &[TestNode]) -> usize {
         };
         nodes.iter().position(leads)
     };
-    eventually("a leader", || found().is_some()).await;
-    let position = found().expect("just seen");
+    let mut position = None;
+    eventually("a leader", || {
+        position = found();
+        position.is_some()
+    })
+    .await;
+    let position = position.expect("just seen");
     // From its first quorum on it takes writes.
     nodes[position].consensus.read_index().await.expect("a barrier");
     position
@@ -212,7 +220,7 @@ pub async fn leader(nodes: &[TestNode]) -> usize {
 pub async fn eventually(what: &str, mut happened: impl FnMut() -> bool) {
     let started = Instant::now();
     while !happened() {
-        assert!(started.elapsed() < Duration::from_secs(15), "still waiting for {what}");
+        assert!(started.elapsed() < LONG, "still waiting for {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

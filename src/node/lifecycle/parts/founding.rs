@@ -23,8 +23,10 @@ impl Parts {
     pub(super) async fn life_of_seed(&self, seed: PathBuf) -> Result<Life, Failure> {
         let (config, path) = (self.live.config(), self.data.path().display());
         if !config.node.join.0.is_empty() && !unattended::is_first(&config) {
-            let why = format!("{path}: has the data for a new cluster, which joins no other");
-            return Err(Failure::new(why).help("start it without --join; the others join it"));
+            let why =
+                format!("{path}: has the data for a new cluster and cannot join an existing one");
+            return Err(Failure::new(why)
+                .help("start this node without --join, then join the other nodes to it"));
         }
         let mut identity = founder(&config);
         let founder = self.prepare_founder(1).map_err(data_failure)?;

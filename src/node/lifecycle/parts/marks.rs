@@ -18,7 +18,7 @@ impl Parts {
     pub async fn heed_marks(&self, replica: &Replica) {
         let Some(barred) = Barred::by_marks(&replica.marked()) else { return };
         let (why, help) = (barred.why("this node"), barred.help());
-        tracing::error!(node = replica.identity.node, "{why}; it serves nobody: {help}");
+        tracing::error!(node = replica.identity.node, "{why}; it is out of service: {help}");
         replica.bar(barred);
         self.close(replica).await;
     }
@@ -40,7 +40,11 @@ impl Parts {
         let joined = joiner.join(&[address], JOIN_MAX).await;
         let mut identity = joined.map_err(|why| refused(&format!("it cannot join: {why}")))?;
         (identity.joining, identity.marks.given_up) = (votes, old.marks.given_up);
-        tracing::warn!(was = old.node, node = identity.node, "this node begins anew, without data");
+        tracing::warn!(
+            was = old.node,
+            node = identity.node,
+            "this node is restarting with empty data"
+        );
         if old.marks.diverged.is_none() {
             self.close(&replica).await;
         }
