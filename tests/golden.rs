@@ -3,7 +3,7 @@
 //! The scripts under `scripts/` are recorded from a real Redis and run against every server there
 //! is: Redis itself (so that they cannot drift), Valkey where a binary is named, and Talus, in
 //! RESP2, in RESP3 and with every line wrapped in MULTI and EXEC or in EVAL; as one node, as three whose leader
-//! changes between lines, and as sessions over a keyspace without a server. `golden/script.rs` has
+//! changes between lines, and as sessions over a keyspace without a server. `runner/script.rs` has
 //! the format.
 //!
 //! * `GOLDEN=strings/set` runs the scripts whose path contains that.
@@ -12,17 +12,18 @@
 //!   kept. Run it with `--test-threads=1` and review the diff.
 //! * `TALUS_VALKEY=/path/to/valkey-server` names a Valkey.
 
+use needs::needs;
+
 use crate::runner::{Flavor, Machine, Mode, Process, Suite, Trio};
 
 fn talus() -> Process {
     Process::talus(env!("CARGO_BIN_EXE_talus").into()).unwrap()
 }
 
+#[needs(redis)]
 #[test]
 fn redis_answers_as_recorded() {
-    let Some(mut redis) = Process::redis().unwrap() else {
-        return crate::missing::skip("redis-server");
-    };
+    let mut redis = Process::redis().unwrap();
     if crate::runner::updating() {
         Suite::load().record(&mut redis);
     }
@@ -31,11 +32,10 @@ fn redis_answers_as_recorded() {
     }
 }
 
+#[needs(valkey)]
 #[test]
 fn valkey_answers_as_recorded() {
-    let Some(mut valkey) = Process::valkey().unwrap() else {
-        return crate::missing::skip("the Valkey that TALUS_VALKEY names");
-    };
+    let mut valkey = Process::valkey().unwrap();
     if crate::runner::updating() {
         Suite::load().record(&mut valkey);
     }

@@ -2,12 +2,30 @@
 #![allow(dead_code, reason = "every test uses another part of it")]
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use resp::Reply;
 use resp::client::Client;
+
+use crate::processes::{PATIENCE, until};
+
+/// The default pause between requests, which keeps background load from starving concurrent tests.
+const PAUSE: Duration = Duration::from_millis(2);
+
+/// Waits until each counter has grown by `more`.
+#[track_caller]
+pub fn await_progress(counters: &[AtomicUsize], more: usize) {
+    let goals = Vec::from_iter(counters.iter().map(|it| it.load(Ordering::Relaxed) + more));
+    until("every client to make progress", || {
+        counters.iter().zip(&goals).all(|(it, goal)| it.load(Ordering::Relaxed) >= *goal)
+    });
+}
+
+fn counters(count: usize) -> Arc<[AtomicUsize]> {
+    (0..count).map(|_| AtomicUsize::new(0)).collect()
+}
 
 /// What became of the writes of one writer.
 #[derive(Default)]
@@ -25,23 +43,32 @@ pub struct Tally {
 /// Writers that write until they are told to stop.
 pub struct Load {
     stop: Arc<AtomicBool>,
+    acknowledged: Arc<[AtomicUsize]>,
     writers: Vec<JoinHandle<Tally>>,
 }
 
 impl Load {
     /// One writer at each of the addresses; each goes on to the next address when one fails.
     pub fn start(addresses: &[String], name: &'static str) -> Self {
-        Self::paced(addresses, name, Duration::ZERO)
+        Self::paced(addresses, name, PAUSE)
     }
 
-    /// The same, with a pause after each write: a log that grows slowly on a fast machine, too.
+    /// The same, with a given pause after each write: a log that grows slowly on a fast machine, too.
     pub fn paced(addresses: &[String], name: &'static str, pause: Duration) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
+        let acknowledged = counters(addresses.len());
         let writers = (0..addresses.len()).map(|at| {
             let (stop, addresses) = (Arc::clone(&stop), addresses.to_vec());
-            std::thread::spawn(move || write(&addresses, at, name, pause, &stop))
+            let acknowledged = Arc::clone(&acknowledged);
+            std::thread::spawn(move || write(&addresses, at, name, pause, &stop, &acknowledged[at]))
         });
-        Self { stop: Arc::clone(&stop), writers: writers.collect() }
+        Self { stop: Arc::clone(&stop), writers: writers.collect(), acknowledged }
+    }
+
+    /// Waits until each client has had `more` further writes acknowledged.
+    #[track_caller]
+    pub fn await_writes(&self, more: usize) {
+        await_progress(&self.acknowledged, more);
     }
 
     /// Stops the writers.
@@ -57,6 +84,7 @@ fn write(
     name: &str,
     pause: Duration,
     stop: &AtomicBool,
+    acknowledged: &AtomicUsize,
 ) -> Tally {
     let mut tally = Tally::default();
     let mut at = first;
@@ -78,6 +106,7 @@ fn write(
                 tally.longest_gap = tally.longest_gap.max(last.elapsed());
                 last = Instant::now();
                 tally.acknowledged.push(key);
+                acknowledged.fetch_add(1, Ordering::Relaxed);
             }
             Ok(Reply::Error(error)) if error.to_string().starts_with("UNCERTAIN") => {
                 tally.uncertain += 1;
@@ -98,6 +127,7 @@ fn write(
 /// error: whatever happens to the cluster, each INCR is done once.
 pub struct Counting {
     stop: Arc<AtomicBool>,
+    acknowledged: Arc<[AtomicUsize]>,
     clients: Vec<JoinHandle<i64>>,
 }
 
@@ -105,11 +135,19 @@ impl Counting {
     /// One client at each of the addresses.
     pub fn start(addresses: &[String], key: &'static str) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
-        let clients = addresses.iter().map(|address| {
+        let acknowledged = counters(addresses.len());
+        let clients = addresses.iter().enumerate().map(|(at, address)| {
             let (stop, address) = (Arc::clone(&stop), address.clone());
-            std::thread::spawn(move || count_up(&address, key, &stop))
+            let acknowledged = Arc::clone(&acknowledged);
+            std::thread::spawn(move || count_up(&address, key, &stop, &acknowledged[at]))
         });
-        Self { stop: Arc::clone(&stop), clients: clients.collect() }
+        Self { stop: Arc::clone(&stop), clients: clients.collect(), acknowledged }
+    }
+
+    /// Waits until each client has had `more` further writes acknowledged.
+    #[track_caller]
+    pub fn await_writes(&self, more: usize) {
+        await_progress(&self.acknowledged, more);
     }
 
     /// Stops the clients. What they have counted together is the value the key must have.
@@ -119,7 +157,7 @@ impl Counting {
     }
 }
 
-fn count_up(address: &str, key: &str, stop: &AtomicBool) -> i64 {
+fn count_up(address: &str, key: &str, stop: &AtomicBool, acknowledged: &AtomicUsize) -> i64 {
     let mut client = connect(address).unwrap();
     let mut counted = 0;
     while !stop.load(Ordering::Relaxed) {
@@ -127,6 +165,8 @@ fn count_up(address: &str, key: &str, stop: &AtomicBool) -> i64 {
             Ok(Reply::Integer(_)) => counted += 1,
             reply => panic!("INCR at {address} answers {reply:?}"),
         }
+        acknowledged.fetch_add(1, Ordering::Relaxed);
+        std::thread::sleep(PAUSE / 2);
     }
     counted
 }
@@ -137,7 +177,7 @@ fn connect(address: &str) -> Option<Client> {
         std::thread::sleep(Duration::from_millis(20));
     }
     let client = client?;
-    client.set_timeout(Some(Duration::from_secs(8))).ok()?;
+    client.set_timeout(Some(PATIENCE)).ok()?;
     Some(client)
 }
 

@@ -3,7 +3,6 @@
 
 // Shared fixtures.
 mod load;
-mod missing;
 mod processes;
 mod requests;
 mod runner;
@@ -16,5 +15,6 @@ mod limits;
 mod memory;
 mod power;
 mod readme;
+mod released;
 mod startup;
 mod tidy;

@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::processes::Node;
+use crate::processes::{Node, PATIENCE};
+use needs::needs;
 use resp::Reply;
 
 const MB: u64 = 1 << 20;
@@ -61,7 +62,7 @@ fn key(client: u32, round: u32, n: usize) -> String {
 fn write(address: &str, client: u32, written: &AtomicU64, bytes: u64) {
     const PIPELINE: usize = 64;
     let mut stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
     // Values that do not shrink to nothing on their way to the disk.
     let noise = |n: usize| (n.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 40) as u8 | 1;
     let noise: Vec<u8> = (0..2 * VALUE_BYTES).map(noise).collect();
@@ -92,13 +93,11 @@ fn peak(node: &Node) -> u64 {
     line.trim().strip_suffix(" kB").unwrap().parse::<u64>().unwrap() * 1024
 }
 
+#[needs(cgroup)]
 #[test]
 fn a_node_in_a_small_group_takes_more_than_fits() {
     const LIMIT: u64 = 256 * MB;
-    let Some(group) = Group::new(LIMIT) else {
-        eprintln!("skipped: no control group for memory");
-        return;
-    };
+    let group = Group::new(LIMIT).expect("cannot create a memory cgroup");
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::start_after(&group.entry(), dir.path(), &[]);
     assert_eq!(node.number("memory_limit"), LIMIT);

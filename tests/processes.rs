@@ -13,6 +13,26 @@ use resp::client::Client;
 use rustix::process::{Pid, Signal, kill_process};
 use talus::config::address::{HTTP_ABOVE, RPC_ABOVE};
 
+/// How long a test waits before it reports a hang. This is not a latency bound.
+pub const PATIENCE: Duration = Duration::from_secs(90);
+
+/// Polls until a condition holds, and returns how long that took.
+#[track_caller]
+pub fn until(what: &str, mut holds: impl FnMut() -> bool) -> Duration {
+    let begun = Instant::now();
+    while !holds() {
+        assert!(begun.elapsed() < PATIENCE, "timed out waiting for {what}");
+        // Backing off leaves the CPU to the servers.
+        std::thread::sleep(Duration::from_millis(20 + 10 * begun.elapsed().as_secs().min(8)));
+    }
+    begun.elapsed()
+}
+
+/// The path of an outside tool, from an environment variable such as `TALUS_VALKEY`.
+pub fn installed(variable: &str) -> PathBuf {
+    std::env::var_os(variable).unwrap_or_else(|| panic!("{variable} is not set")).into()
+}
+
 /// A process of `talus serve`. Dropping it kills it.
 pub struct Node {
     /// Its port for Redis clients.
@@ -82,7 +102,7 @@ impl Node {
         while self.try_request(&["PING"]).is_err() {
             let ended = self.child.as_mut().unwrap().try_wait().unwrap();
             assert!(ended.is_none(), "node {} has ended: {ended:?}", self.port);
-            assert!(begun.elapsed() < Duration::from_secs(20), "node {} does not start", self.port);
+            assert!(begun.elapsed() < PATIENCE, "node {} does not start", self.port);
             std::thread::sleep(Duration::from_millis(20));
         }
     }
@@ -185,10 +205,10 @@ impl Node {
         child.wait().ok()?.code()
     }
 
-    /// A connection with a short patience.
+    /// A connection that times out if the node hangs.
     pub fn client(&self) -> std::io::Result<Client> {
         let client = Client::connect(self.address())?;
-        client.set_timeout(Some(Duration::from_secs(8)))?;
+        client.set_timeout(Some(PATIENCE))?;
         Ok(client)
     }
 
@@ -233,11 +253,9 @@ impl Node {
 
     /// What it says of its cluster, if it answers soon.
     fn status(&self) -> Option<serde_json::Value> {
-        const PATIENCE: Duration = Duration::from_secs(3);
-        let request = ureq::get(url_at(self.port, "/v1/cluster"))
-            .config()
-            .timeout_global(Some(PATIENCE))
-            .build();
+        const SOON: Duration = Duration::from_secs(10);
+        let request =
+            ureq::get(url_at(self.port, "/v1/cluster")).config().timeout_global(Some(SOON)).build();
         request.call().ok()?.body_mut().read_json().ok()
     }
 
@@ -279,9 +297,8 @@ impl Drop for Node {
 pub struct Tool(pub Child);
 
 impl Tool {
-    /// None if the program is not there.
-    pub fn start(command: &mut Command) -> Option<Self> {
-        command.spawn().ok().map(Self)
+    pub fn start(command: &mut Command) -> Self {
+        Self(command.spawn().unwrap())
     }
 }
 
@@ -442,13 +459,9 @@ impl Cluster {
     }
 
     /// Waits until something holds.
+    #[track_caller]
     pub fn wait_for(&self, what: &str, holds: impl Fn(&Self) -> bool) -> Duration {
-        let begun = Instant::now();
-        while !holds(self) {
-            assert!(begun.elapsed() < Duration::from_secs(40), "waited in vain for {what}");
-            std::thread::sleep(Duration::from_millis(20));
-        }
-        begun.elapsed()
+        until(what, || holds(self))
     }
 
     /// Waits for a leader.

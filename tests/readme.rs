@@ -16,6 +16,7 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use needs::needs;
 use pulldown_cmark::{CodeBlockKind, Event, Parser, Tag};
 
 /// The heading in README of the cluster that other pages practise with, and the link to it.
@@ -28,7 +29,7 @@ const SERVERS: [&str; 4] = ["make run", "talus serve", "talus playground --", "r
 /// Pages at a time, where each has its own network. Most of their time is waiting.
 const LANES: usize = 3;
 
-/// What the commands mean here: `make` builds nothing, clients fail when the server answers with an
+/// What the commands mean here: `make run` starts the test binary, clients fail when the server answers with an
 /// error, and all ends when whoever holds the standard input is gone. Every process inherits the lock on
 /// the lane, so the next page begins when the last of them has ended.
 const TERMINAL: &str = r#"
@@ -37,7 +38,7 @@ exec 3<&0 </dev/null 4>"$LANE"
 { cat <&3; kill -KILL 0; } >/dev/null 2>&1 & disown
 flock 4
 ip link set lo up || true
-make() { command make -f "$CHECKOUT/Makefile" -o build RELEASE="$RELEASE" "$@"; }
+make() { [[ $* == run ]] || { echo "a page may only run: make run"; return 1; }; talus serve; }
 redis-cli() { command redis-cli -e "$@"; }
 curl() { command curl -f "$@"; }
 servers=0
@@ -102,29 +103,47 @@ fn apart() -> Option<&'static [&'static str]> {
     [&OWN[1..], OWN].into_iter().find(|options| tried(options).is_ok_and(|it| it.success()))
 }
 
+/// The Markdown files directly in `docs/`. Design notes have no commands to run.
 fn pages() -> Vec<PathBuf> {
     let docs = read_dir("docs").unwrap().map(|page| page.unwrap().path());
-    let mut pages = Vec::from_iter(docs.chain(["README.md".into()]));
-    if let Ok(name) = std::env::var("PAGE") {
-        pages.retain(|page| page.file_stem().unwrap() == name.as_str());
-    }
+    let mut pages =
+        Vec::from_iter(docs.filter(|page| page.extension().is_some_and(|it| it == "md")));
     pages.sort();
     pages
 }
 
+#[needs(redis_cli, ip)]
+#[test]
+fn the_readme_tour_works() {
+    assert!(script("README.md".as_ref()).matches("prints").count() > 8, "README checks little");
+    run_all(&["README.md".into()]);
+}
+
+#[needs(redis, curl, ip)]
 #[test]
 fn what_the_pages_say_works() {
-    assert!(script("README.md".as_ref()).matches("prints").count() > 8, "README checks little");
-    let (pages, apart, locks) = (pages(), apart(), tempfile::tempdir().unwrap());
-    let lanes = if apart.is_some() { LANES } else { 1 };
+    let mut pages = pages();
+    if let Ok(name) = std::env::var("PAGE") {
+        pages.retain(|page| page.file_stem().unwrap() == name.as_str());
+    }
+    pages.retain(|page| !script(page).is_empty());
+    assert!(!pages.is_empty(), "no page with commands was selected");
+    run_all(&pages);
+}
+
+fn run_all(pages: &[PathBuf]) {
+    let (apart, own) = (apart(), tempfile::tempdir().unwrap());
+    // Without network namespaces, all pages of both tests share the ports, and hence one lock.
+    let shared = Path::new(env!("CARGO_TARGET_TMPDIR"));
+    let (lanes, locks) = if apart.is_some() { (LANES, own.path()) } else { (1, shared) };
     let failures = std::thread::scope(|scope| {
         let runs = Vec::from_iter(pages.iter().enumerate().map(|(at, page)| {
-            let lane = locks.path().join((at % lanes).to_string());
+            let lane = locks.join(format!("lane-{}", at % lanes));
             scope.spawn(move || run(page, apart, &lane))
         }));
         String::from_iter(runs.into_iter().filter_map(|run| run.join().unwrap().err()))
     });
-    assert!(failures.is_empty(), "{failures}(`make setup-test` installs what is missing)");
+    assert!(failures.is_empty(), "{failures}");
 }
 
 #[test]
@@ -134,7 +153,8 @@ fn the_targets_that_are_named_exist() {
     let rules = makefiles.lines().filter(|line| !line.starts_with(['#', '\t']));
     let targets = Vec::from_iter(rules.filter_map(|line| Some(line.split_once(':')?.0)));
     let targets = Vec::from_iter(targets.iter().flat_map(|names| names.split(' ')));
-    let text = String::from_iter(pages().iter().map(|page| read_to_string(page).unwrap()));
+    let pages = pages().into_iter().chain(["README.md".into()]);
+    let text = String::from_iter(pages.map(|page| read_to_string(page).unwrap()));
     let in_blocks = text.split("```").skip(1).step_by(2).flat_map(|it| it.split("\nmake ").skip(1));
     for named in text.split("`make ").skip(1).chain(in_blocks) {
         let target = named.split([' ', '`', '\n']).next().unwrap();
@@ -148,16 +168,14 @@ fn run(page: &Path, apart: Option<&[&str]>, lane: &Path) -> Result<(), String> {
     let at = |name: &str| dir.path().join(name);
     write(at("script"), TERMINAL.to_owned() + &script(page)).unwrap();
     let output = File::create(at("output")).unwrap();
-    let release = Path::new(env!("CARGO_BIN_EXE_talus")).parent().unwrap();
-    let path = format!("{}:{}", release.display(), std::env::var("PATH").unwrap());
+    let binaries = Path::new(env!("CARGO_BIN_EXE_talus")).parent().unwrap();
+    let path = format!("{}:{}", binaries.display(), std::env::var("PATH").unwrap());
     let mut terminal = Command::new(if apart.is_some() { "unshare" } else { "env" })
         .args(apart.unwrap_or_default())
         .args(["bash", "script"])
         .current_dir(dir.path())
-        .envs([("HOME", dir.path()), ("TMPDIR", dir.path()), ("RELEASE", release), ("LANE", lane)])
+        .envs([("HOME", dir.path()), ("TMPDIR", dir.path()), ("LANE", lane)])
         .env("PATH", path)
-        .env("CHECKOUT", std::env::current_dir().unwrap())
-        .env_remove("MAKEFLAGS")
         .process_group(0)
         .stdin(Stdio::piped())
         .stdout(output.try_clone().unwrap())

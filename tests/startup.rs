@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::processes::{Cluster, Node, free_port};
+use crate::processes::{Cluster, Node, PATIENCE, free_port};
 use resp::Reply;
 use talus::config::address::{HTTP_ABOVE, RPC_ABOVE};
 
-/// Runs `talus serve` until it ends by itself, which it must do soon.
+/// Runs `talus serve` until it ends by itself.
 fn serve(args: &[&str], variables: &[(&str, &str)]) -> Output {
     let mut child = Command::new(env!("CARGO_BIN_EXE_talus"))
         .arg("serve")
@@ -23,7 +23,7 @@ fn serve(args: &[&str], variables: &[(&str, &str)]) -> Output {
         .unwrap();
     let begun = Instant::now();
     while child.try_wait().unwrap().is_none() {
-        if begun.elapsed() > Duration::from_secs(12) {
+        if begun.elapsed() > PATIENCE {
             child.kill().unwrap();
             panic!("{args:?} serves: {:?}", child.wait_with_output());
         }

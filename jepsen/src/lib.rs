@@ -8,14 +8,14 @@
 
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))]
 
+#[cfg(test)]
+#[path = "../tests/binary.rs"]
+mod binary;
 pub mod check;
 pub mod client;
 pub mod cluster;
 pub mod commands;
 pub mod history;
-#[cfg(test)]
-#[path = "../../tests/missing/mod.rs"]
-mod missing;
 pub mod nemesis;
 pub mod report;
 pub mod run;

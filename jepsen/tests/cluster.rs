@@ -1,7 +1,5 @@
 //! Clusters of real nodes in both modes: a link that is cut is felt, and nothing of a cluster stays,
 //! however its harness ends.
-//!
-//! The variable TALUS names the server's binary.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpStream};
@@ -12,42 +10,29 @@ use std::time::{Duration, Instant};
 use jepsen::check::{Finding, Verdict, crashes};
 use jepsen::client::{Client, Reply, Trouble};
 use jepsen::cluster::network::Way;
-use jepsen::cluster::{Cluster, Disk, Mode, Options, Role, Target, disk, guard, lacks, wal};
+use jepsen::cluster::{Cluster, Disk, Mode, Options, Role, Target, guard, wal};
+use needs::needs;
 use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const PATIENCE: Duration = Duration::from_secs(90);
 /// Set for the process that is killed: the mode of its cluster.
 const VICTIM: &str = "JEPSEN_TEST_VICTIM";
 
-/// Options for three nodes; `None` if this machine cannot have them.
-fn options(mode: Mode, dir: &Path) -> Option<Options> {
-    let Some(talus) = std::env::var_os("TALUS") else {
-        crate::missing::skip("a server that TALUS names");
-        return None;
-    };
-    let lacking = lacks(mode);
-    if !lacking.is_empty() {
-        crate::missing::skip(lacking.join(", "));
-        return None;
-    }
-    let no_disks = disk::lacks();
-    if !no_disks.is_empty() {
-        crate::missing::skip(no_disks.join(", "));
-    }
-    let has_disks = mode == Mode::Namespaces && no_disks.is_empty();
-    Some(Options {
+/// Options for three nodes.
+fn options(mode: Mode, dir: &Path) -> Options {
+    Options {
         nodes: 3,
         shards: None,
         mode,
-        target: Target::Talus(talus.into()),
+        target: Target::Talus(crate::binary::talus()),
         binaries: Vec::new(),
         dir: dir.to_owned(),
         settings: Vec::new(),
-        disk: if has_disks { Disk::Ext4 } else { Disk::Plain },
+        disk: if mode == Mode::Namespaces { Disk::Ext4 } else { Disk::Plain },
         clock: false,
         env: Vec::new(),
-    })
+    }
 }
 
 fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
@@ -79,7 +64,7 @@ fn loops(dir: &Path) -> Vec<String> {
 
 fn a_leader_whom_nobody_hears_is_replaced(mode: Mode) {
     let dir = tempfile::tempdir().unwrap();
-    let Some(options) = options(mode, dir.path()) else { return };
+    let options = options(mode, dir.path());
     let begun = Instant::now();
     let cluster = Cluster::start(options).unwrap();
     let old = cluster.leader().unwrap();
@@ -101,6 +86,7 @@ fn a_leader_whom_nobody_hears_is_replaced(mode: Mode) {
     assert_eq!(loops(dir.path()), Vec::<String>::new());
 }
 
+#[needs(namespaces, disks)]
 #[test]
 fn a_leader_whom_nobody_hears_is_replaced_in_namespaces() {
     a_leader_whom_nobody_hears_is_replaced(Mode::Namespaces);
@@ -111,10 +97,11 @@ fn a_leader_whom_nobody_hears_is_replaced_behind_proxies() {
     a_leader_whom_nobody_hears_is_replaced(Mode::Loopback);
 }
 
+#[needs(namespaces)]
 #[test]
 fn who_has_moved_is_reached_by_clients_where_it_was_and_by_nodes_only_where_it_is() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(options) = options(Mode::Namespaces, dir.path()) else { return };
+    let options = options(Mode::Namespaces, dir.path());
     let cluster = Cluster::start(Options { disk: Disk::Plain, ..options }).unwrap();
     let network = cluster.network();
     let is_reached = |address: Ipv4Addr| {
@@ -134,10 +121,11 @@ fn who_has_moved_is_reached_by_clients_where_it_was_and_by_nodes_only_where_it_i
     }
 }
 
+#[needs(namespaces)]
 #[test]
 fn a_client_that_is_cut_off_or_reset_knows_nothing_of_its_write() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(options) = options(Mode::Namespaces, dir.path()) else { return };
+    let options = options(Mode::Namespaces, dir.path());
     let cluster = Cluster::start(Options { nodes: 2, disk: Disk::Plain, ..options }).unwrap();
     let (network, at) = (cluster.network(), cluster.redis(1));
     let connect = || network.among_clients(|| Client::connect(at)).unwrap().unwrap();
@@ -161,9 +149,9 @@ fn a_client_that_is_cut_off_or_reset_knows_nothing_of_its_write() {
 
 /// What crashes are found in the logs after node 2 has begun anew, its log having been damaged with
 /// or without a word of the harness.
-fn of_a_damaged_log(said: bool) -> Option<Finding> {
+fn of_a_damaged_log(said: bool) -> Finding {
     let dir = tempfile::tempdir().unwrap();
-    let cluster = Cluster::start(options(Mode::Loopback, dir.path())?).unwrap();
+    let cluster = Cluster::start(options(Mode::Loopback, dir.path())).unwrap();
     let mut client = Client::connect(cluster.redis(1)).unwrap();
     (0..20).for_each(|key| drop(client.write(&["SET", &format!("key:{key}"), "1"]).unwrap()));
     {
@@ -176,22 +164,22 @@ fn of_a_damaged_log(said: bool) -> Option<Finding> {
         }
     }
     cluster.settle(Instant::now() + PATIENCE).unwrap();
-    Some(crashes::check(&cluster.logs()))
+    crashes::check(&cluster.logs())
 }
 
 #[test]
 fn a_node_that_refuses_a_log_which_nobody_damaged_is_found_out() {
-    let Some(finding) = of_a_damaged_log(false) else { return };
+    let finding = of_a_damaged_log(false);
     assert_eq!(finding.verdict, Verdict::Invalid, "{}", finding.summary);
     assert!(finding.summary.contains("refused: node 2"), "{}", finding.summary);
-    let finding = of_a_damaged_log(true).unwrap();
+    let finding = of_a_damaged_log(true);
     assert_eq!(finding.verdict, Verdict::Valid, "{}", finding.summary);
 }
 
 #[test]
 fn all_run_when_a_cluster_is_restored_and_who_began_anew_is_told_when_it_is_whole() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(options) = options(Mode::Loopback, dir.path()) else { return };
+    let options = options(Mode::Loopback, dir.path());
     let cluster = Cluster::start(options).unwrap();
     cluster.remove(3, None).unwrap();
     cluster.node(2).unwrap().kill();
@@ -205,11 +193,12 @@ fn all_run_when_a_cluster_is_restored_and_who_began_anew_is_told_when_it_is_whol
 /// What the tests below start and kill: a harness with a cluster, one node of which is stopped and
 /// cannot end by itself. Alone it does nothing.
 #[test]
+#[ignore = "a helper process that other tests start"]
 fn victim() {
     let Ok(mode) = std::env::var(VICTIM) else { return };
     let mode = if mode == "loopback" { Mode::Loopback } else { Mode::Namespaces };
     let dir = std::env::var("JEPSEN_TEST_DIR").unwrap();
-    let cluster = Cluster::start(options(mode, Path::new(&dir)).unwrap()).unwrap();
+    let cluster = Cluster::start(options(mode, Path::new(&dir))).unwrap();
     cluster.node(2).unwrap().pause(true).unwrap();
     // Not through `println!`, which the test's harness may keep.
     writeln!(std::io::stderr(), "the cluster is up").unwrap();
@@ -220,7 +209,7 @@ fn start_victim(mode: Mode, dir: &Path) -> Child {
     let mode = if mode == Mode::Loopback { "loopback" } else { "namespaces" };
     let mut victim = Command::new(std::env::current_exe().unwrap());
     victim
-        .args(["cluster::victim", "--exact", "--nocapture"])
+        .args(["cluster::victim", "--exact", "--ignored", "--nocapture"])
         .env(VICTIM, mode)
         .env("JEPSEN_TEST_DIR", dir);
     let mut victim = victim.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
@@ -236,9 +225,6 @@ fn mark_of(victim: &Child) -> String {
 
 fn nothing_stays_of_a_harness_that_is_killed(mode: Mode) {
     let dir = tempfile::tempdir().unwrap();
-    if options(mode, dir.path()).is_none() {
-        return;
-    }
     let mut victim = start_victim(mode, dir.path());
     assert!(!remains_of(&mark_of(&victim)).is_empty());
     victim.kill().unwrap();
@@ -248,6 +234,7 @@ fn nothing_stays_of_a_harness_that_is_killed(mode: Mode) {
     });
 }
 
+#[needs(namespaces, disks)]
 #[test]
 fn nothing_stays_of_a_harness_that_is_killed_in_namespaces() {
     nothing_stays_of_a_harness_that_is_killed(Mode::Namespaces);
@@ -271,12 +258,10 @@ fn kill_victim_and_guard(dir: &Path) -> String {
     mark_of(&victim)
 }
 
+#[needs(namespaces, disks)]
 #[test]
 fn what_stays_when_the_guard_is_killed_too_is_removed_by_the_next_start() {
     let dir = tempfile::tempdir().unwrap();
-    if options(Mode::Namespaces, dir.path()).is_none() {
-        return;
-    }
     // A harness that another test starts meanwhile removes them, too.
     let mark = (0..5).find_map(|_| {
         let mark = kill_victim_and_guard(dir.path());

@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
+use needs::needs;
+
 fn harness() -> Command {
     Command::new(env!("CARGO_BIN_EXE_talus-jepsen"))
 }
@@ -59,33 +61,26 @@ fn numbers_that_make_no_sense_are_refused_with_what_would() {
     }
 }
 
-/// The harness on a machine without a program: in a namespace where it is none. `None`, and why, if
-/// this machine cannot have that.
-fn without(program: &str) -> Option<Command> {
+/// The harness on a machine without a program: in a namespace where it is none.
+fn without(program: &str) -> Command {
     let hide = format!("mount --bind /dev/null $(command -v {program}) && exec \"$0\" \"$@\"");
     let mut command = Command::new("unshare");
-    command.args(["--mount", "sh", "-c"]);
-    let can = command.args([&hide, "true"]).stderr(Stdio::null()).status();
-    if !can.is_ok_and(|status| status.success()) {
-        crate::missing::skip(format_args!("the right to hide {program}, or {program} itself"));
-        return None;
-    }
-    let mut command = Command::new("unshare");
     command.args(["--mount", "sh", "-c", &hide, env!("CARGO_BIN_EXE_talus-jepsen")]);
-    Some(command)
+    command
 }
 
+#[needs(disks, strace)]
 #[test]
 fn a_fault_that_cannot_be_had_is_said_at_the_start() {
     for (program, fault) in [("strace", "fsync-error"), ("cc", "clock"), ("mkfs.ext4", "power")] {
-        let Some(mut list) = without(program) else { return };
+        let mut list = without(program);
         let listed = list.arg("list").output().unwrap();
         let listed = String::from_utf8_lossy(&listed.stdout).into_owned();
         let line = listed.lines().find(|line| line.starts_with(&format!("  {fault} "))).unwrap();
         let told = format!("lacks the program {program}");
         assert!(line.contains(&told), "{line}");
         let dir = tempfile::tempdir().unwrap();
-        let mut run = without(program).unwrap();
+        let mut run = without(program);
         run.args(["run", "--mode", "loopback", "--talus", "/bin/true", "--nemesis", fault]);
         let ran = run.arg("--out").arg(dir.path().join("run")).output().unwrap();
         let said = String::from_utf8_lossy(&ran.stdout);

@@ -1,8 +1,5 @@
 //! The model of random commands against servers that carry them out: Redis itself, and Talus, which
 //! also tells how those are called that no model knows.
-//!
-//! Without `redis-server`, or the variable TALUS that names a server's binary, a test is skipped, and
-//! says so.
 
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, TcpListener};
@@ -16,6 +13,7 @@ use jepsen::commands::documented::Documented;
 use jepsen::commands::draw::{Draw, everything};
 use jepsen::commands::state::State;
 use jepsen::commands::{Call, Word, outcomes};
+use needs::needs;
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
@@ -77,35 +75,29 @@ impl Drop for Redis {
     }
 }
 
+#[needs(redis)]
 #[test]
 fn the_model_answers_as_redis_does() {
     let at = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let mut command = Command::new("redis-server");
     command.args(["--bind", "127.0.0.1", "--save", "", "--port", &at.port().to_string()]);
-    let Ok(child) = command.stdin(Stdio::null()).stdout(Stdio::null()).spawn() else {
-        eprintln!("skipped: redis-server is not installed");
-        return;
-    };
+    let child = command.stdin(Stdio::null()).stdout(Stdio::null()).spawn().unwrap();
     let _redis = Redis(child);
     let begun = Instant::now();
     while Client::connect(at).is_err() {
-        assert!(begun.elapsed() < Duration::from_secs(20), "redis-server does not start");
+        assert!(begun.elapsed() < Duration::from_secs(90), "redis-server does not start");
         std::thread::sleep(Duration::from_millis(50));
     }
     agrees(at);
 }
 
-/// A cluster of one, if there is a server.
-fn talus(dir: &Path) -> Option<Cluster> {
-    let Some(talus) = std::env::var_os("TALUS") else {
-        eprintln!("skipped: the variable TALUS does not name a server");
-        return None;
-    };
+/// A cluster of one.
+fn talus(dir: &Path) -> Cluster {
     let options = Options {
         nodes: 1,
         shards: None,
         mode: Mode::Loopback,
-        target: Target::Talus(talus.into()),
+        target: Target::Talus(crate::binary::talus()),
         binaries: Vec::new(),
         dir: dir.to_owned(),
         settings: Vec::new(),
@@ -113,13 +105,13 @@ fn talus(dir: &Path) -> Option<Cluster> {
         clock: false,
         env: Vec::new(),
     };
-    Some(Cluster::start(options).unwrap())
+    Cluster::start(options).unwrap()
 }
 
 #[test]
 fn the_model_answers_as_talus_does() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(cluster) = talus(dir.path()) else { return };
+    let cluster = talus(dir.path());
     agrees(cluster.redis(1));
 }
 
@@ -128,7 +120,7 @@ fn the_model_answers_as_talus_does() {
 #[test]
 fn commands_that_are_sent_as_they_are_documented_succeed() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(cluster) = talus(dir.path()) else { return };
+    let cluster = talus(dir.path());
     let mut client = Client::connect(cluster.redis(1)).unwrap();
     let documented = Documented::ask(&mut client).unwrap();
     let (mut rng, mut succeeded) = (ChaCha8Rng::seed_from_u64(1), BTreeSet::new());

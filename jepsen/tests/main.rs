@@ -1,10 +1,9 @@
 //! The integration tests of this crate, linked as one binary.
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
+mod binary;
 mod cluster;
 mod command;
 mod commands;
-#[path = "../../tests/missing/mod.rs"]
-mod missing;
 mod report;
 mod restore;

@@ -2,7 +2,6 @@
 //! is compared with what clients were told.
 //!
 //! It is no fault of a run, whose checkers rightly forbid what it does: it loses the last seconds.
-//! The variable TALUS names the server's binary.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -12,27 +11,24 @@ use std::time::{Duration, Instant};
 
 use jepsen::client::{Client, Trouble};
 use jepsen::cluster::http::Request;
-use jepsen::cluster::{Cluster, Disk, Mode, Options, Target, lacks};
+use jepsen::cluster::{Cluster, Disk, Mode, Options, Target};
 use jepsen::nemesis::{Fault, Partition, Until, Who, install};
 
 const NODES: u32 = 3;
-/// What is promised: writes that were acknowledged so long before are archived.
-const ARCHIVED_WITHIN: Duration = Duration::from_secs(10);
-/// Three of these are longer than that, so the promise is about some of the writes under faults.
 const FAULT: Duration = Duration::from_secs(4);
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// An addition to a set, of a number that no other has.
 struct Write {
     number: i64,
-    /// Its log index and when that was told, unless the outcome is unknown.
-    acknowledged: Option<(i64, Instant)>,
+    /// Its log index, unless the outcome is unknown.
+    acknowledged: Option<i64>,
 }
 
-fn add(cluster: &Cluster, node: u32, number: i64) -> Result<i64, Trouble> {
+fn add(cluster: &Cluster, node: u32, key: &str, number: i64) -> Result<i64, Trouble> {
     let mut client = Client::connect(cluster.redis(node))?;
     client.read(&["CLIENT", "LASTINDEX", "ON"])?;
-    client.write(&["SADD", "set", &number.to_string()])?;
+    client.write(&["SADD", key, &number.to_string()])?;
     let index = client.read(&["CLIENT", "LASTINDEX"]).and_then(|reply| reply.integer());
     index.map_err(|trouble| Trouble::Unknown(trouble.to_string()))
 }
@@ -42,8 +38,8 @@ fn write(cluster: &Cluster, node: u32, stop: &AtomicBool) -> Vec<Write> {
     let numbers = (i64::from(node) << 32..).take_while(|_| !stop.load(Ordering::Relaxed));
     let written = numbers.filter_map(|number| {
         std::thread::sleep(Duration::from_millis(20));
-        match add(cluster, node, number) {
-            Ok(index) => Some(Write { number, acknowledged: Some((index, Instant::now())) }),
+        match add(cluster, node, "set", number) {
+            Ok(index) => Some(Write { number, acknowledged: Some(index) }),
             Err(Trouble::Refused(_)) => None,
             Err(_) => Some(Write { number, acknowledged: None }),
         }
@@ -51,24 +47,41 @@ fn write(cluster: &Cluster, node: u32, stop: &AtomicBool) -> Vec<Write> {
     written.collect()
 }
 
-/// Returns all writes, and when everything was lost.
-fn write_until_all_is_lost(cluster: &Cluster) -> (Vec<Write>, Instant) {
+/// Waits until the archive has everything acknowledged so far, and returns that log index.
+fn await_archive(cluster: &Cluster) -> Result<i64, String> {
+    let deadline = Instant::now() + PATIENCE;
+    cluster.settle(deadline).map_err(|it| it.to_string())?;
+    let mut goal = None;
+    while Instant::now() < deadline {
+        goal = goal.or_else(|| add(cluster, 1, "marker", 0).ok());
+        let view = cluster.ask_any("/v1/backup", &Request::Get).ok();
+        let archived = view.and_then(|view| view["archived_index"].as_i64());
+        if let Some(goal) = goal.filter(|goal| archived >= Some(*goal)) {
+            return Ok(goal);
+        }
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    Err(format!("the archive does not reach log index {goal:?}"))
+}
+
+/// Returns all writes, and a log index that was reported as archived before the last fault.
+fn write_until_all_is_lost(cluster: &Cluster) -> (Vec<Write>, i64) {
     let stop = &AtomicBool::new(false);
     let faults =
         [Fault::Failover, Fault::Partition(Partition::Halves(Who::Leader)), Fault::Failover];
     std::thread::scope(|scope| {
         let writers = (1..=NODES).map(|node| scope.spawn(move || write(cluster, node, stop)));
         let writers = Vec::from_iter(writers);
+        let mut archived = 0;
         let suffered = faults.iter().try_for_each(|fault| {
-            cluster.settle(Instant::now() + PATIENCE).map_err(|it| it.to_string())?;
+            archived = await_archive(cluster)?;
             let effect = install(fault, cluster).map_err(|it| it.to_string())?;
             effect.last(&Until { end: Instant::now() + FAULT, stop })
         });
-        let lost = Instant::now();
         stop.store(true, Ordering::Relaxed);
         (1..=NODES).for_each(|node| cluster.node(node).unwrap().wipe().unwrap());
         suffered.unwrap();
-        (writers.into_iter().flat_map(|writer| writer.join().unwrap()).collect(), lost)
+        (writers.into_iter().flat_map(|writer| writer.join().unwrap()).collect(), archived)
     })
 }
 
@@ -91,7 +104,7 @@ fn restore(cluster: &Cluster, talus: &Path, backups: &Path, args: &[&str]) -> (i
 fn compare(writes: &[Write], (index, mut found): (i64, BTreeSet<i64>)) {
     for Write { number, acknowledged } in writes {
         let is_found = found.remove(number);
-        if let Some((at, _)) = acknowledged {
+        if let Some(at) = acknowledged {
             assert_eq!(is_found, *at <= index, "the write at log index {at}, restored to {index}");
         }
     }
@@ -100,17 +113,14 @@ fn compare(writes: &[Write], (index, mut found): (i64, BTreeSet<i64>)) {
 
 #[test]
 fn what_was_acknowledged_up_to_an_index_is_restored_and_nothing_after_it() {
-    let lacking = lacks(Mode::Loopback);
-    let Some(talus) = std::env::var_os("TALUS").filter(|_| lacking.is_empty()) else {
-        return crate::missing::skip(format!("a server that TALUS names, or {lacking:?}"));
-    };
+    let talus = crate::binary::talus();
     let dir = tempfile::tempdir().unwrap();
     let backups = dir.path().join("backups");
     let options = Options {
         nodes: NODES,
         shards: None,
         mode: Mode::Loopback,
-        target: Target::Talus(talus.clone().into()),
+        target: Target::Talus(talus.clone()),
         binaries: Vec::new(),
         dir: dir.path().into(),
         settings: vec![("backup.location".into(), backups.display().to_string())],
@@ -125,15 +135,14 @@ fn what_was_acknowledged_up_to_an_index_is_restored_and_nothing_after_it() {
         assert!(Instant::now() < deadline, "no backup is taken");
         std::thread::sleep(Duration::from_millis(100));
     }
-    let (writes, lost) = write_until_all_is_lost(&cluster);
+    let (writes, archived) = write_until_all_is_lost(&cluster);
 
-    let newest = restore(&cluster, talus.as_ref(), &backups, &[]);
-    let acknowledged = || writes.iter().filter_map(|write| write.acknowledged);
-    let promised = acknowledged().filter(|(_, at)| *at + ARCHIVED_WITHIN < lost).map(|it| it.0);
-    assert!(promised.max() <= Some(newest.0), "the archive ends at log index {}", newest.0);
-    let mut indexes = Vec::from_iter(acknowledged().map(|it| it.0).filter(|at| *at <= newest.0));
+    let newest = restore(&cluster, &talus, &backups, &[]);
+    let acknowledged = writes.iter().filter_map(|write| write.acknowledged);
+    assert!(archived <= newest.0, "the archive ends at log index {}", newest.0);
+    let mut indexes = Vec::from_iter(acknowledged.filter(|at| *at <= newest.0));
     indexes.sort_unstable();
     let middle = indexes[indexes.len() / 2].to_string();
     compare(&writes, newest);
-    compare(&writes, restore(&cluster, talus.as_ref(), &backups, &["--to-index", &middle]));
+    compare(&writes, restore(&cluster, &talus, &backups, &["--to-index", &middle]));
 }

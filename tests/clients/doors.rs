@@ -13,31 +13,36 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::thread::{self, JoinHandle, sleep};
 use std::time::{Duration, Instant};
 
+use needs::needs;
 use redis::cluster::ClusterClient;
 use redis::sentinel::Sentinel;
 use redis::{Client, Cmd, ConnectionLike, RedisResult};
 
-use super::{JavaScript, Language, Python, Script, has_libraries};
-use crate::processes::{Cluster, free_port};
+use super::{JavaScript, Language, Python, Script};
+use crate::processes::{Cluster, PATIENCE, free_port};
 
 /// Between two steps, and between two attempts.
 const PAUSE: Duration = Duration::from_millis(20);
 
+#[needs(clients)]
 #[test]
 fn one_address() {
     survive_kills("address", "forward", false);
 }
 
+#[needs(clients)]
 #[test]
 fn sentinel() {
     survive_kills("sentinel", "forward", false);
 }
 
+#[needs(clients)]
 #[test]
 fn cluster() {
     survive_kills("cluster", "redirect", false);
 }
 
+#[needs(clients)]
 #[test]
 fn cluster_that_splits() {
     survive_kills("cluster", "redirect", true);
@@ -45,9 +50,6 @@ fn cluster_that_splits() {
 
 /// If it `splits`, there is one shard more before each kill.
 fn survive_kills(door: &'static str, routing: &str, splits: bool) {
-    if !has_libraries() {
-        return;
-    }
     let kills: usize = std::env::var("KILLS").map_or(10, |kills| kills.parse().unwrap());
     let sentinel_ports = [(); 3].map(|()| free_port());
     let mut cluster = start(routing, sentinel_ports);
@@ -108,7 +110,7 @@ fn await_steps(workers: &[Worker]) -> Vec<Duration> {
     while times.contains(&None) {
         for ((worker, before), time) in workers.iter().zip(&before).zip(&mut times) {
             *time = time.or_else(|| (worker.steps() > before + 1).then(|| begun.elapsed()));
-            assert!(time.is_some() || begun.elapsed().as_secs() < 40, "{} hangs", worker.name);
+            assert!(time.is_some() || begun.elapsed() < PATIENCE, "{} hangs", worker.name);
         }
         sleep(Duration::from_millis(5));
     }

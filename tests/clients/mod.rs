@@ -10,7 +10,7 @@
 //!
 //! `clients/doors.rs` has clients that look for the leader themselves.
 //!
-//! `make setup-test` installs them beside the target directory.
+//! `make setup-test` installs them in the directory that `TALUS_CLIENTS` names.
 
 mod doors;
 mod redis_cli;
@@ -19,11 +19,11 @@ mod redis_rs;
 
 use std::io::{BufRead, BufReader};
 use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use crate::processes::Cluster;
+use crate::processes::{Cluster, installed};
+use needs::needs;
 use rustix::process::{Pid, Signal, kill_process_group};
 
 #[derive(Clone, Copy)]
@@ -33,25 +33,6 @@ enum Language {
 }
 use Language::{JavaScript, Python};
 
-/// Where `make setup-test` puts the clients.
-fn installed() -> PathBuf {
-    let binary = Path::new(env!("CARGO_BIN_EXE_talus"));
-    binary.ancestors().nth(3).unwrap().join("clients")
-}
-
-fn has_libraries() -> bool {
-    let are_there = installed().join("versions").exists();
-    if !are_there {
-        crate::missing::skip("client libraries: `make setup-test`");
-    }
-    are_there
-}
-
-/// Three nodes, if the clients are installed.
-fn cluster() -> Option<Cluster> {
-    has_libraries().then(|| Cluster::start(3))
-}
-
 /// A script that runs. What it has against the server is on standard error.
 struct Script {
     child: Child,
@@ -60,13 +41,13 @@ struct Script {
 impl Script {
     fn start(language: Language, name: &str, args: &[&str], ports: &[u16]) -> Self {
         let (interpreter, extension) = match language {
-            Python => (installed().join("venv/bin/python"), "py"),
+            Python => (installed("TALUS_CLIENTS").join("venv/bin/python"), "py"),
             JavaScript => ("node".into(), "mjs"),
         };
         let mut command = Command::new(interpreter);
         command.arg(format!("tests/clients/{name}.{extension}"));
         command.args(args).args(ports.iter().map(u16::to_string));
-        command.env("TALUS_CLIENTS", installed()).env("PYTHONDONTWRITEBYTECODE", "1");
+        command.env("PYTHONDONTWRITEBYTECODE", "1");
         // In a group of its own, so that its workers can be ended with it.
         command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped());
         Self { child: command.spawn().unwrap() }
@@ -99,7 +80,7 @@ impl Drop for Script {
 
 /// Every check of a script, at a node that leads and at one that does not.
 fn is_served(language: Language, script: &str) {
-    let Some(cluster) = cluster() else { return };
+    let cluster = Cluster::start(3);
     let leader = cluster.await_leader();
     for node in [leader, (leader + 1) % 3] {
         Script::start(language, script, &[], &[cluster.nodes[node].port]).finish();
@@ -121,7 +102,7 @@ fn replace_leader(cluster: &mut Cluster, leader: usize) {
 }
 
 fn survives_failover(language: Language, application: &str) {
-    let Some(mut cluster) = cluster() else { return };
+    let mut cluster = Cluster::start(3);
     let leader = cluster.await_leader();
     let mut scripts = instances(&cluster, leader)
         .map(|(name, ports)| Script::start(language, "failover", &[application, name], &ports));
@@ -132,11 +113,13 @@ fn survives_failover(language: Language, application: &str) {
     cluster.assert_equal_digests();
 }
 
+#[needs(clients)]
 #[test]
 fn redis_py_is_served_by_every_node() {
     is_served(Python, "redis_py");
 }
 
+#[needs(clients)]
 #[test]
 fn node_redis_and_ioredis_are_served_by_every_node() {
     is_served(JavaScript, "node_redis");
@@ -145,6 +128,7 @@ fn node_redis_and_ioredis_are_served_by_every_node() {
 /// A test for each, with the name of its file.
 macro_rules! applications {
     ($language:ident: $($name:ident),+) => {$(
+        #[needs(clients)]
         #[test]
         fn $name() {
             survives_failover($language, stringify!($name));

@@ -3,6 +3,8 @@
 use std::io::Write;
 use std::process::{Command, Stdio};
 
+use needs::needs;
+
 use crate::processes::{Cluster, Node};
 
 /// The first lines that redis-cli prints, with single blanks between all words. Some modes never end by themselves.
@@ -17,11 +19,9 @@ fn cli(node: &Node, options: &str, input: &str, lines: usize) -> String {
     text.replace(['"', '\''], "").split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
+#[needs(redis_cli)]
 #[test]
 fn redis_cli_loads_and_surveys_a_follower() {
-    if Command::new("redis-cli").arg("--version").output().is_err() {
-        return crate::missing::skip("redis-cli");
-    }
     let cluster = Cluster::start(2);
     let node = &cluster.nodes[1 - cluster.await_leader()];
     let three = |n| format!("SET key:{n} v\r\nRPUSH long {n}\r\nGET key:7\r\n");

@@ -13,7 +13,7 @@ from redis.retry import Retry
 
 
 def connect(port, protocol=3, **options):
-    return redis.Redis(port=port, protocol=protocol, socket_timeout=20, **options)
+    return redis.Redis(port=port, protocol=protocol, socket_timeout=60, **options)
 
 
 def fails(kind, text, call, *args, **options):
@@ -46,9 +46,10 @@ def binary_and_big(r):
 
 
 def expiry(r):
+    begun = time.time()
     assert r.set("short", "v", px=60) and r.expire("none", 10) is False
     assert r.set("k", "v") and r.expire("k", 100) and r.expire("k", 200, nx=True) is False
-    assert abs(r.expiretime("k") - time.time() - 100) < 5
+    assert begun + 98 < r.expiretime("k") < time.time() + 102
     assert r.persist("k") and r.pexpireat("k", 1) and r.exists("k") == 0
     time.sleep(0.1)
     assert r.get("short") is None
@@ -122,7 +123,7 @@ def errors(r, port):
 def channels(r):
     with r.pubsub() as subscriber:
         def heard():
-            message = subscriber.get_message(timeout=5)
+            message = subscriber.get_message(timeout=60)
             return message["type"], message["channel"], message["data"]
         subscriber.subscribe("news")
         subscriber.psubscribe("n*")
@@ -149,7 +150,7 @@ def introspection(r, protocol):
 
 
 def pools(port, protocol):
-    pool = redis.BlockingConnectionPool(port=port, protocol=protocol, max_connections=4, timeout=20)
+    pool = redis.BlockingConnectionPool(port=port, protocol=protocol, max_connections=4, timeout=60)
     r = redis.Redis(connection_pool=pool)
     threads = [threading.Thread(target=lambda: [r.incr("pool") for _ in range(50)]) for _ in range(8)]
     [thread.start() for thread in threads]

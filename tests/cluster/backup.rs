@@ -3,13 +3,12 @@
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
+use needs::needs;
 use resp::Reply;
 use serde_json::Value;
 
-use crate::missing;
-use crate::processes::{Cluster, Node, free_port, url_at};
+use crate::processes::{Cluster, Node, free_port, installed, until, url_at};
 
 /// A location, and what `talus` needs to use it.
 pub struct Backups {
@@ -100,15 +99,6 @@ impl Backups {
     }
 }
 
-#[track_caller]
-pub fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    let begun = Instant::now();
-    while !holds() {
-        assert!(begun.elapsed() < Duration::from_secs(60), "waited in vain for {what}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
-}
-
 pub fn metric(node: &Node, name: &str) -> Option<f64> {
     let mut answer = ureq::get(url_at(node.port, "/metrics")).call().unwrap();
     jepsen::cluster::http::metric(
@@ -120,7 +110,7 @@ pub fn metric(node: &Node, name: &str) -> Option<f64> {
 /// Waits until all that a node has applied is archived.
 fn await_archive(node: &Node) {
     let applied = metric(node, "raft_applied_index").unwrap();
-    eventually("the archive", || metric(node, "backup_archived_index") >= Some(applied));
+    until("the archive", || metric(node, "backup_archived_index") >= Some(applied));
 }
 
 pub fn warns(node: &Node, words: &str) -> bool {
@@ -202,7 +192,7 @@ fn nothing_is_restored_over_data_and_nothing_is_served_that_is_half_restored() {
     let mut slow = Command::new(env!("CARGO_BIN_EXE_talus"));
     slow.args(["backup", "restore", &backups.location, "--data-dir", &dir, "--bytes-per-s", "1kb"]);
     let slow = Running(slow.spawn().unwrap());
-    eventually("the restore", || Path::new(&dir).join("SEED.new/store-1").exists());
+    until("the restore", || Path::new(&dir).join("SEED.new/store-1").exists());
     drop(slow);
     let serve = ["serve", "--port", &port, "--data-dir", &dir];
     backups.talus(&serve, 1, &["has not finished"]);
@@ -257,19 +247,19 @@ fn a_schedule_outlasts_its_leader_and_a_restart_of_all() {
     let (follower, leader_id) = ((leader + 1) % 3, cluster.id(leader));
     cluster.nodes[leader].say("SET before 1");
     backups.ask(&cluster.nodes[follower], &["schedule", "--every", "2s"], 0, &["every 2s"]);
-    eventually("a backup", || !backups.verified().is_empty());
+    until("a backup", || !backups.verified().is_empty());
     let first = backups.verified().remove(0);
     assert!(!first.ends_with(&format!("-{leader_id}")), "the leader has taken {first}");
 
     cluster.nodes[leader].kill();
-    eventually("a write", || cluster.nodes[follower].say("SET after 1") == "OK");
-    eventually("the first to be pruned", || !backups.verified().contains(&first));
+    until("a write", || cluster.nodes[follower].say("SET after 1") == "OK");
+    until("the first to be pruned", || !backups.verified().contains(&first));
     cluster.nodes.iter_mut().for_each(Node::kill);
     let before = backups.verified();
     cluster.nodes.iter_mut().for_each(Node::restart);
-    eventually("one more", || backups.verified().last() > before.last());
+    until("one more", || backups.verified().last() > before.last());
     let age = |node| metric(node, "backup_verified_age_seconds").is_some_and(|age| age < 100.0);
-    eventually("all to know of it", || cluster.nodes.iter().all(age));
+    until("all to know of it", || cluster.nodes.iter().all(age));
 
     let node = &cluster.nodes[0];
     backups.ask(node, &["schedule", "--off"], 0, &["no backups to"]);
@@ -314,7 +304,7 @@ fn a_cluster_that_is_set_back_adds_nothing_to_the_backups_of_its_lost_future() {
     for writes in [0, 40] {
         (0..writes).for_each(|key| drop(node.say(&format!("SET present:{key} 1"))));
         backups.ask(&node, &["create"], 1, &["another history"]);
-        eventually("a warning", || warns(&node, "another history"));
+        until("a warning", || warns(&node, "another history"));
     }
     backups.read("verify", &[], 0, &[" 20 keys"]);
     std::fs::rename(&backups.location, backups.path("lost")).unwrap();
@@ -333,8 +323,8 @@ fn the_log_waits_for_a_location_that_fails_but_not_for_ever() {
     backups.fail_during(|| {
         fill(&node, "kept", 25);
         node.say("BGREWRITEAOF");
-        eventually("a warning", || warns(&node, "fails at the location"));
-        eventually("the rewrite", || node.info("aof_rewrite_in_progress") == "0");
+        until("a warning", || warns(&node, "fails at the location"));
+        until("the rewrite", || node.info("aof_rewrite_in_progress") == "0");
         backups.ask(&node, &["create"], 1, &["no backup was taken", "Not a directory"]);
     });
     await_archive(&node);
@@ -344,14 +334,14 @@ fn the_log_waits_for_a_location_that_fails_but_not_for_ever() {
         fill(&node, "dropped", 1);
         let dropped = metric(&node, "raft_applied_index").unwrap();
         fill(&node, "later", 70);
-        eventually("a purge", || metric(&node, "raft_purged_index") >= Some(dropped));
+        until("a purge", || metric(&node, "raft_purged_index") >= Some(dropped));
     });
     await_archive(&node);
-    eventually("word of the gap", || warns(&node, "has a gap"));
+    until("word of the gap", || warns(&node, "has a gap"));
     backups.read("verify", &[], 1, &["the archive reaches"]);
     backups.ask(&node, &["schedule", "--every", "1day"], 0, &[]);
-    eventually("a backup", || backups.verified().len() == 2);
-    eventually("no warning", || node.get("/v1/cluster")["warnings"] == Value::Array(Vec::new()));
+    until("a backup", || backups.verified().len() == 2);
+    until("no warning", || node.get("/v1/cluster")["warnings"] == Value::Array(Vec::new()));
     backups.read("verify", &[], 0, &["96 keys"]);
 }
 
@@ -366,16 +356,13 @@ impl Drop for Running {
 }
 
 /// rclone's S3, which checks signatures, with one bucket.
-fn serve_s3(backups: &mut Backups) -> Option<Running> {
+fn serve_s3(backups: &mut Backups) -> Running {
     let (address, root) = (format!("127.0.0.1:{}", free_port()), backups.path("s3"));
     std::fs::create_dir_all(format!("{root}/bucket")).unwrap();
-    let mut rclone = Command::new(std::env::var_os("TALUS_RCLONE").unwrap_or("rclone".into()));
+    let mut rclone = Command::new(installed("TALUS_RCLONE"));
     rclone.args(["serve", "s3", &root, "--addr", &address, "--auth-key", "name,hush-hush"]);
-    let Ok(server) = rclone.stderr(Stdio::null()).spawn().map(Running) else {
-        missing::skip("rclone, or one that TALUS_RCLONE names");
-        return None;
-    };
-    eventually("rclone", || TcpStream::connect(&address).is_ok());
+    let server = Running(rclone.stderr(Stdio::null()).spawn().unwrap());
+    until("rclone", || TcpStream::connect(&address).is_ok());
     backups.location = "s3://bucket/some/path".into();
     backups.env = vec![
         ("AWS_ENDPOINT", format!("http://{address}")),
@@ -383,13 +370,14 @@ fn serve_s3(backups: &mut Backups) -> Option<Running> {
         ("AWS_ACCESS_KEY_ID", "name".into()),
         ("AWS_SECRET_ACCESS_KEY", "hush-hush".into()),
     ];
-    Some(server)
+    server
 }
 
+#[needs(rclone)]
 #[test]
 fn a_bucket_serves_as_a_directory_does() {
     let mut backups = Backups::new();
-    let Some(_server) = serve_s3(&mut backups) else { return };
+    let _server = serve_s3(&mut backups);
     let exports = backups.env.iter().map(|(name, value)| format!("export {name}={value}"));
     let exports = Vec::from_iter(exports).join(" && ");
     let args = ["--backup-location", &backups.location, "--set", "backup.keep=1"];

@@ -5,16 +5,16 @@ use std::time::{Duration, Instant};
 use talus::backup::time_text;
 use talus::clock::wall_clock_ms;
 
-use super::backup::{Backups, eventually, fill, metric, state, warns};
+use super::backup::{Backups, fill, metric, state, warns};
 use super::backup_shards::start;
 use super::shards::{QUARTERS, await_steady, await_votes};
-use crate::processes::{Cluster, Node};
+use crate::processes::{Cluster, Node, until};
 
 /// Waits until all that the running nodes have applied is archived.
 fn await_archives(cluster: &Cluster) {
     let begun = Instant::now();
     for node in cluster.nodes.iter().filter(|node| node.client().is_ok()) {
-        eventually("the archives", || {
+        until("the archives", || {
             let waited = begun.elapsed().as_secs_f64() - 0.01;
             metric(node, "backup_archive_age_seconds").is_some_and(|age| age < waited)
         });
@@ -134,7 +134,7 @@ fn archives_outlast_a_leader_are_pruned_and_a_missing_segment_is_refused() {
     cluster.nodes[leader].kill();
     let node = &cluster.nodes[(leader + 1) % 3];
     for key in QUARTERS {
-        eventually("a leader", || node.say(&format!("SET {{{key}}}other 1")) == "OK");
+        until("a leader", || node.say(&format!("SET {{{key}}}other 1")) == "OK");
     }
     await_archives(&cluster);
     let (whole, late) = (backups.objects("shards/8192/log"), count(node, 3));
@@ -193,14 +193,14 @@ fn idle_shards_ask_nothing_of_the_location_and_a_gap_in_one_is_told() {
         // Any request would fail, and the archives would not come up to date.
         await_archives(&cluster);
         fill(node, "{a}", 100);
-        eventually("a warning", || warns(node, "fails at the location"));
-        eventually("the age", || metric(node, "backup_archive_age_seconds") > Some(6.0));
+        until("a warning", || warns(node, "fails at the location"));
+        until("the age", || metric(node, "backup_archive_age_seconds") > Some(6.0));
     });
-    eventually("word of the gap", || warns(node, "of the shard from slot 8192 has a gap"));
+    until("word of the gap", || warns(node, "of the shard from slot 8192 has a gap"));
     backups.read("verify", &[], 1, &["the archive of the shard from slot 8192 reaches"]);
     backups.ask(node, &["schedule", "--every", "1day"], 0, &[]);
-    eventually("a backup", || backups.verified().len() == 2);
-    eventually("no warning", || !warns(node, "has a gap"));
+    until("a backup", || backups.verified().len() == 2);
+    until("no warning", || !warns(node, "has a gap"));
     let said = backups.read("verify", &[], 0, &["100 keys"]);
     assert!(!said.contains("slots 8192"), "{said}");
 }
@@ -212,7 +212,7 @@ fn shards_add_nothing_to_a_folder_that_has_lost_its_backups() {
     std::fs::remove_dir_all(&backups.location).unwrap();
     std::fs::create_dir(&backups.location).unwrap();
     count(&cluster.nodes[0], 1);
-    eventually("no archive", || metric(&cluster.nodes[0], "backup_archive_age_seconds").is_none());
+    until("no archive", || metric(&cluster.nodes[0], "backup_archive_age_seconds").is_none());
     assert!(backups.objects("shards").is_empty());
 }
 
@@ -238,7 +238,7 @@ fn one_shard_that_is_set_back_stops_the_archives_of_all() {
         Node::start_in(older, &["--backup-location", &backups.location, "--original-is-gone"]);
     for writes in [0, 40] {
         (0..writes).for_each(|key| drop(node.say(&format!("MSET {{a}}{key} 1 {{b}}{key} 1"))));
-        eventually("a warning", || warns(&node, "another history"));
+        until("a warning", || warns(&node, "another history"));
         backups.ask(&node, &["create"], 1, &["another history"]);
     }
     std::thread::sleep(Duration::from_secs(5));

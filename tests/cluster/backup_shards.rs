@@ -1,9 +1,9 @@
 //! Backups of clusters with shards, and the clusters that are founded with them.
 
-use super::backup::{Backups, eventually, fill};
+use super::backup::{Backups, fill};
 use super::shards::{QUARTERS, await_steady, await_votes, play, replicas_in};
 use crate::load::{Load, assert_found};
-use crate::processes::{Cluster, Node, flat};
+use crate::processes::{Cluster, Node, flat, until};
 
 pub fn start(backups: &Backups, nodes: usize, settings: &[&str]) -> Cluster {
     let settings = settings.iter().flat_map(|it| ["--set", it]);
@@ -31,7 +31,7 @@ fn writes_a_shard(node: &Node) -> bool {
 /// The outcome of the job at a node.
 fn await_job(node: &Node) -> String {
     let outcome = || node.get("/v1/backup/jobs")[0]["outcome"].as_str().map(str::to_owned);
-    eventually("the job to end", || outcome().is_some());
+    until("the job to end", || outcome().is_some());
     outcome().unwrap()
 }
 
@@ -105,7 +105,7 @@ fn shards_split_and_users_change_while_a_backup_is_taken() {
     fill_quarters(node, 15);
     assert_eq!(node.say("ACL SETUSER ann on nopass ~* +@all"), "OK");
     begin_job(node);
-    eventually("the first shard", || writes_a_shard(node));
+    until("the first shard", || writes_a_shard(node));
     node.expect(&["split", "--shards", "4"], 0, &[]);
     // The later shards have these at log indexes that the restored system shard has yet to reach.
     (0..50).for_each(|at| assert_eq!(node.say(&format!("ACL SETUSER late{at}")), "OK"));

@@ -8,9 +8,8 @@ use resp::client::Client;
 use serde_json::{Value, json};
 
 use super::redis_server::items;
-use super::sources::until;
 use crate::load::Counting;
-use crate::processes::{Cluster, Node, flat, url_at};
+use crate::processes::{Cluster, Node, flat, until, url_at};
 
 /// A client that asks for the changes after those that it has got.
 struct Watcher {

@@ -2,10 +2,10 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{IpAddr, UdpSocket};
-use std::path::Path;
 use std::process::{Command, Stdio};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use needs::needs;
 use serde_json::{Value, json};
 use talus::config::address::HTTP_ABOVE;
 use ureq::http::{Request, Response};
@@ -13,7 +13,6 @@ use ureq::http::{Request, Response};
 use super::redis_server::{Flavor, RedisServer};
 use super::shards::{await_steady, await_votes};
 use super::shards_faults::fill_with;
-use crate::missing;
 use crate::processes::{Cluster, Node, free_port, url_at};
 
 /// Somebody who sends the same headers with every request.
@@ -159,9 +158,10 @@ fn outer_address() -> Option<IpAddr> {
     socket.connect("192.0.2.1:9").and_then(|()| socket.local_addr()).ok().map(|it| it.ip())
 }
 
+#[needs(network)]
 #[test]
 fn the_token_opens_no_data_that_is_protected() {
-    let Some(host) = outer_address() else { return missing::skip("an address beside loopback") };
+    let host = outer_address().unwrap();
     let address = format!("{host}:{}", free_port() + HTTP_ABOVE);
     let dir = tempfile::tempdir().unwrap();
     let node = Node::start(dir.path(), &["--http", &address, "--set=admin.token=t"]);
@@ -207,14 +207,8 @@ fn the_audit_log_has_every_change_and_no_secret() {
 
 /// Runs a script of `console/`, and kills or starts nodes when it asks for that.
 fn browse(script: &str, cluster: &mut Cluster, source: Option<u16>) {
-    let binary = Path::new(env!("CARGO_BIN_EXE_talus"));
-    let clients = binary.ancestors().nth(3).unwrap().join("clients");
-    let has_chromium = Command::new("chromium").arg("--version").output().is_ok();
-    if !has_chromium || !clients.join("node_modules/playwright-core").exists() {
-        return missing::skip("Chromium and Playwright: `make setup-test`");
-    }
     let mut node = Command::new("node");
-    node.arg(format!("tests/cluster/console/{script}.mjs")).env("TALUS_CLIENTS", clients);
+    node.arg(format!("tests/cluster/console/{script}.mjs"));
     node.args(cluster.nodes.iter().map(|it| url_at(it.port, "")));
     node.args(source.map(|port| port.to_string()));
     let mut child = node.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
@@ -231,6 +225,7 @@ fn browse(script: &str, cluster: &mut Cluster, source: Option<u16>) {
     assert!(child.wait().unwrap().success(), "see what {script}.mjs has said");
 }
 
+#[needs(browser)]
 #[test]
 fn every_page_goes_on_while_nodes_die() {
     let backups = tempfile::tempdir().unwrap();
@@ -238,13 +233,15 @@ fn every_page_goes_on_while_nodes_die() {
     browse("failover", &mut Cluster::start_with(3, &[&location]), None);
 }
 
+#[needs(browser, redis)]
 #[test]
 fn people_sign_in_migrate_and_work_with_keys() {
-    let Some(source) = RedisServer::start(Flavor::Redis, None) else { return };
+    let source = RedisServer::start(Flavor::Redis, None);
     source.say("SET migrated yes");
     browse("data", &mut Cluster::start(1), Some(source.port));
 }
 
+#[needs(browser)]
 #[test]
 fn people_move_replicas_and_pause_a_balance() {
     // A move takes some seconds: enough to press a button.

@@ -2,9 +2,10 @@
 
 use std::process::Command;
 
+use needs::needs;
 use resp::client::Client;
 
-use crate::processes::{Cluster, Node, flat, free_port};
+use crate::processes::{Cluster, Node, PATIENCE, flat, free_port};
 
 const REDIRECT: [&str; 2] = ["--set", "server.routing=redirect"];
 
@@ -72,16 +73,14 @@ fn who_does_not_lead_redirects_and_does_nothing() {
 
 /// Whether `redis-cli --cluster` succeeds, and what it says.
 fn manage(line: &str) -> (bool, String) {
-    let args = ["30", "redis-cli", "--cluster-yes", "--cluster"].into_iter().chain(line.split(' '));
+    let args = ["90", "redis-cli", "--cluster-yes", "--cluster"].into_iter().chain(line.split(' '));
     let output = Command::new("timeout").args(args).output().unwrap();
     (output.status.success(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
 }
 
+#[needs(redis_cli)]
 #[test]
 fn redis_cli_checks_a_cluster_and_is_told_how_to_change_one() {
-    if Command::new("redis-cli").arg("--version").output().is_err() {
-        return crate::missing::skip("redis-cli");
-    }
     let cluster = Cluster::start_with(2, &REDIRECT);
     cluster.await_acquaintance();
     let fresh: Vec<Node> = (0..3).map(|_| Node::start(cluster.dir(), &REDIRECT)).collect();
@@ -123,7 +122,7 @@ fn sentinel_names_the_next_leader_and_announces_it() {
     converse(&mut sentinel, &lines);
     let [mut at_data, mut application] = [(); 2].map(|()| cluster.nodes[2].client().unwrap());
     let mut at_sentinel = connect();
-    at_sentinel.set_timeout(Some(std::time::Duration::from_secs(8))).unwrap();
+    at_sentinel.set_timeout(Some(PATIENCE)).unwrap();
     converse(&mut at_data, &[("SUBSCRIBE +switch-master", "subscribe")]);
     converse(&mut at_sentinel, &[("PSUBSCRIBE *", "psubscribe")]);
     converse(&mut application, &[("PSUBSCRIBE *", "psubscribe")]);

@@ -5,6 +5,7 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use needs::needs;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
@@ -14,7 +15,7 @@ use talus::commands::{Command, Group, by_id, find, names};
 
 use super::export::export;
 use super::redis_server::{Flavor, RedisServer};
-use crate::processes::{Cluster, Node};
+use crate::processes::{Cluster, Node, PATIENCE};
 use crate::requests::{Times, requests};
 
 type Request = Vec<Bytes>;
@@ -30,11 +31,13 @@ const GROUPS: [&[Group]; 6] = [
     &[Group::Stream],
 ];
 
+#[needs(redis)]
 #[test]
 fn a_redis_that_follows_has_the_same_after_any_requests() {
     play(Flavor::Redis);
 }
 
+#[needs(valkey)]
 #[test]
 fn a_valkey_that_follows_has_the_same_after_any_requests() {
     play(Flavor::Valkey);
@@ -44,7 +47,7 @@ fn play(flavor: Flavor) {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
     let cluster = Cluster::start(1);
     let node = &cluster.nodes[0];
-    let Some(replica) = RedisServer::replica_of(flavor, node) else { return };
+    let replica = RedisServer::replica_of(flavor, node);
     let mut seed = [flavor as u8; 32];
     seed[..8].copy_from_slice(&number("EFFECTS_SEED").unwrap_or(1).to_le_bytes());
     let mut chance = TestRunner::new_with_rng(
@@ -70,7 +73,7 @@ fn play(flavor: Flavor) {
     assert_eq!((replica.info("unexpected_error_replies"), replica.full_syncs()), ("0".into(), 1));
     let target = if flavor == Flavor::Redis { "redis" } else { "valkey" };
     let file = export(&cluster, &["rdb", "--target", target]);
-    await_same(&RedisServer::start(flavor, Some(&file)).unwrap(), node, &[]);
+    await_same(&RedisServer::start(flavor, Some(&file)), node, &[]);
 }
 
 /// Steps: requests, or transactions of some.
@@ -106,7 +109,7 @@ fn await_same(replica: &RedisServer, node: &Node, requests: &[Request]) {
         let shown = |request: &Request| format!("> {:.300}\n", format!("{request:?}"));
         let before =
             || requests.iter().filter(|it| it.contains(&key)).map(shown).collect::<String>();
-        assert!(begun.elapsed() < Duration::from_secs(15), "{}{difference}", before());
+        assert!(begun.elapsed() < PATIENCE, "{}{difference}", before());
         std::thread::sleep(Duration::from_millis(50));
     }
 }

@@ -5,6 +5,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
+use needs::needs;
 use serde_json::{Value, json};
 
 use super::redis_server::{Flavor, RedisServer};
@@ -88,9 +89,10 @@ fn magic(file: &Path) -> String {
 }
 
 fn assert_loaded(flavor: Flavor, file: &Path, node: &Node) {
-    RedisServer::start(flavor, Some(file)).inspect(|server| server.assert_equals(node));
+    RedisServer::start(flavor, Some(file)).assert_equals(node);
 }
 
+#[needs(redis, valkey)]
 #[test]
 fn a_file_has_the_lowest_version_that_holds_the_data() {
     let cluster = Cluster::start(2);
@@ -103,9 +105,8 @@ fn a_file_has_the_lowest_version_that_holds_the_data() {
     fill_streams_and_functions(node);
     assert_eq!(magic(&export(&cluster, &["rdb", "--target", "valkey"])), "REDIS0010");
     assert_loaded(Flavor::Redis, &file, node);
-    if let Ok(checked) = Command::new("redis-check-rdb").arg(&file).output() {
-        assert!(checked.status.success(), "{checked:?}");
-    }
+    let checked = Command::new("redis-check-rdb").arg(&file).output().unwrap();
+    assert!(checked.status.success(), "{checked:?}");
 
     say_all(node, &["HSETEX hash EX 9000 FIELDS 1 b 2", "HSETEX hashes EX 8000 FIELDS 1 b 2"]);
     assert_eq!(magic(&export(&cluster, &["rdb"])), "REDIS0012");
@@ -117,6 +118,7 @@ fn a_file_has_the_lowest_version_that_holds_the_data() {
     assert_loaded(Flavor::Valkey, &file, node);
 }
 
+#[needs(redis)]
 #[test]
 fn a_node_that_has_all_shards_exports_them_as_one() {
     let (mut cluster, model) = (with_a_bystander(), Cluster::start(1));
@@ -138,11 +140,12 @@ fn a_node_that_has_all_shards_exports_them_as_one() {
     assert_loaded(Flavor::Redis, &file, &model.nodes[0]);
 }
 
+#[needs(redis, valkey)]
 #[test]
 fn requests_make_the_same_data_however_often_they_are_sent() {
     let cluster = Cluster::start(1);
     let node = &cluster.nodes[0];
-    let Some(valkey) = RedisServer::start(Flavor::Valkey, None) else { return };
+    let valkey = RedisServer::start(Flavor::Valkey, None);
     fill(node);
     fill_streams_and_functions(node);
     say_all(node, &["HSETEX hash EX 9000 FIELDS 1 b 2", "EXPIRE lists 9000"]);
@@ -202,6 +205,7 @@ fn json_has_a_line_for_each_key() {
     assert_eq!(lines[6]["db"], 3);
 }
 
+#[needs(redis)]
 #[test]
 fn tools_of_redis_get_their_file() {
     let dir = tempfile::tempdir().unwrap();
@@ -212,10 +216,7 @@ fn tools_of_redis_get_their_file() {
     assert_eq!(node.say("SAVE"), "OK");
     assert_loaded(Flavor::Redis, &saved, &node);
     let mut cli = Command::new("redis-cli");
-    let Ok(output) = cli.args(["-p", &node.port.to_string(), "--rdb"]).arg(&fetched).output()
-    else {
-        return;
-    };
+    let output = cli.args(["-p", &node.port.to_string(), "--rdb"]).arg(&fetched).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     assert_loaded(Flavor::Redis, &fetched, &node);
     assert_eq!(node.info("repl_backlog_active"), "0", "it has asked for no changes");

@@ -3,6 +3,8 @@
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
+use needs::needs;
+
 use crate::processes::{Cluster, Node, Tool, free_port};
 
 const PROGRAM: &str = "prometheus-redis-exporter";
@@ -13,7 +15,7 @@ struct Exporter {
 }
 
 impl Exporter {
-    fn start() -> Option<Self> {
+    fn start() -> Self {
         let address = format!("127.0.0.1:{}", free_port());
         let mut command = Command::new(PROGRAM);
         command.args(["-web.listen-address", &address, "-check-keys", "db0=list*"]);
@@ -23,7 +25,7 @@ impl Exporter {
             "-export-client-list",
             "-include-config-metrics",
         ]);
-        Some(Self { process: Tool::start(command.stderr(Stdio::piped()))?, address })
+        Self { process: Tool::start(command.stderr(Stdio::piped())), address }
     }
 
     fn assert_finds(&self, node: &Node, lines: &[&str]) {
@@ -96,9 +98,10 @@ const AT_THE_LEADER: &[&str] = &[
     "redis_last_slow_execution_duration_seconds ",
 ];
 
+#[needs(exporter)]
 #[test]
 fn the_exporter_for_redis_reads_every_node() {
-    let Some(exporter) = Exporter::start() else { return crate::missing::skip(PROGRAM) };
+    let exporter = Exporter::start();
     let cluster = Cluster::start(3);
     let leader = cluster.await_leader();
     let (leader, follower) = (&cluster.nodes[leader], &cluster.nodes[(leader + 1) % 3]);

@@ -1,40 +1,26 @@
-//! How long nobody is served when the leader goes, with and without warning.
+//! Service resumes when the leader goes, with and without warning. `benches/failover.sh` and
+//! `benches/deadlines.sh` measure how long that takes.
 
 use std::time::{Duration, Instant};
 
-use resp::Reply;
-
-use super::settle;
 use crate::load::{Load, assert_found};
 use crate::processes::Cluster;
 
 const KILLS: usize = 5;
 
-/// Kills the leader. Returns how long it takes until a write that begins then is acknowledged.
-fn fail_over(cluster: &mut Cluster) -> Duration {
-    let leader = cluster.await_leader();
-    let mut client = cluster.nodes[(leader + 1) % 3].client().unwrap();
-    let begun = Instant::now();
-    cluster.nodes[leader].kill();
-    while client.request(&["SET", "probe", "x"]).unwrap() != Reply::OK {}
-    let took = begun.elapsed();
-    cluster.nodes[leader].restart();
-    cluster.await_health();
-    took
-}
-
 #[test]
-fn a_leader_that_dies_is_replaced_within_two_seconds() {
+fn a_leader_that_dies_is_replaced_every_time() {
     let mut cluster = Cluster::start(3);
     let load = Load::start(&cluster.addresses(), "k");
-    settle();
-    let mut times: Vec<Duration> = (0..KILLS).map(|_| fail_over(&mut cluster)).collect();
+    load.await_writes(50);
+    for _ in 0..KILLS {
+        let leader = cluster.await_leader();
+        cluster.nodes[leader].kill();
+        load.await_writes(20);
+        cluster.nodes[leader].restart();
+        cluster.await_health();
+    }
     let tallies = load.stop();
-    times.sort();
-    println!("from kill -9 of the leader until the next acknowledged write: {times:?}");
-    assert!(times[KILLS / 2] <= Duration::from_secs(2), "too slow: {times:?}");
-    // Machines that run tests stall.
-    assert!(times[KILLS - 1] <= Duration::from_secs(4), "too slow: {times:?}");
     for node in &cluster.nodes {
         assert_found(&node.address(), &tallies);
     }
@@ -42,15 +28,17 @@ fn a_leader_that_dies_is_replaced_within_two_seconds() {
 }
 
 #[test]
-fn a_leader_that_is_gone_gets_its_lease_and_no_more() {
+fn a_leader_that_is_gone_is_replaced_only_after_its_lease() {
     let long = ["min_ms=2400", "max_ms=2500"].map(|it| format!("--set=raft.election_timeout_{it}"));
     let mut cluster = Cluster::start_with(3, &[&long[0], &long[1]]);
     cluster.await_acquaintance();
     let leader = cluster.await_leader();
+    let begun = Instant::now();
+    // The write renews the lease.
+    assert_eq!(cluster.nodes[leader].say("SET k v"), "OK");
     cluster.nodes[leader].kill();
-    let took = cluster.wait_for("another leader", |it| it.leader().is_some());
-    // One that is only silent would be replaced after 4.8 s.
-    assert!((2000..4500).contains(&took.as_millis()), "{took:?}");
+    cluster.await_leader();
+    assert!(begun.elapsed() >= Duration::from_secs(2), "{:?}", begun.elapsed());
 }
 
 #[test]
@@ -61,14 +49,11 @@ fn a_leader_that_is_told_to_stop_hands_over() {
         let mut others = cluster.addresses();
         others.remove(leader);
         let load = Load::start(&others, name);
-        settle();
+        load.await_writes(50);
         assert_eq!(cluster.nodes[leader].stop(), Some(0));
         assert!(cluster.leader().is_some(), "it went before somebody else led");
-        settle();
+        load.await_writes(50);
         let tallies = load.stop();
-        let longest = tallies.iter().map(|t| t.longest_gap).max().unwrap();
-        println!("longest time without an acknowledged write: {longest:?}");
-        assert!(longest < Duration::from_secs(2), "not served for {longest:?}");
         for tally in &tallies {
             assert!(tally.refused.is_empty() && tally.uncertain == 0, "a write failed");
         }

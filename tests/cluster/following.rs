@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use needs::needs;
 use resp::Reply;
 use serde_json::Value;
 
-use super::sources::{Source, assert_same, expect, redis, run, until, valkey};
-use crate::processes::{Cluster, Node, free_port};
+use super::sources::{Source, assert_same, expect, redis, run, valkey};
+use crate::processes::{Cluster, Node, free_port, until};
 
 fn status(node: &Node) -> Value {
     let answer = ureq::get(crate::processes::url_at(node.port, "/v1/migration")).call();
@@ -51,10 +52,10 @@ impl Drop for Stopper<'_> {
     }
 }
 
+#[needs(redis, valkey)]
 #[test]
 fn every_write_arrives_once_while_leaders_die() {
     for (program, diskless) in [(redis(), "no"), (valkey(), "yes")] {
-        let Some(program) = program else { continue };
         let options = format!("--repl-diskless-sync {diskless} --repl-backlog-size 64mb");
         let (source, mut cluster) = (Source::start(&program, &options), Cluster::start(3));
         source.fill();
@@ -85,9 +86,10 @@ fn every_write_arrives_once_while_leaders_die() {
     }
 }
 
+#[needs(redis)]
 #[test]
 fn a_copy_is_begun_again_if_its_leader_dies_or_the_backlog_does_not_reach() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     let source = Source::start(&program, "--rdb-key-save-delay 3000 --repl-backlog-size 16kb");
     let mut cluster = Cluster::start(3);
     let fill = "for i = 1, 20000 do redis.call('RPUSH', i, string.rep(i, 3)) end";
@@ -112,9 +114,10 @@ fn a_copy_is_begun_again_if_its_leader_dies_or_the_backlog_does_not_reach() {
     assert_same(&source, node);
 }
 
+#[needs(redis)]
 #[test]
 fn a_key_lives_until_the_source_deletes_it() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     let (source, mut cluster) = (Source::start(&program, ""), Cluster::start(1));
     expect(&cluster.nodes[0], &format!("migrate start {}", source.url()), 0, &[]);
     await_no_lag(&cluster.nodes[0]);
@@ -130,9 +133,10 @@ fn a_key_lives_until_the_source_deletes_it() {
     assert_eq!(status(node)["copies"], 1);
 }
 
+#[needs(redis)]
 #[test]
 fn when_the_source_is_gone_time_goes_on_with_the_cut_over() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     let (mut source, cluster) =
         (Source::start(&program, "--enable-debug-command yes"), Cluster::start(1));
     let node = &cluster.nodes[0];
@@ -149,9 +153,10 @@ fn when_the_source_is_gone_time_goes_on_with_the_cut_over() {
     assert_eq!(node.say("MGET kept due"), "1 Null");
 }
 
+#[needs(redis)]
 #[test]
 fn a_command_that_is_not_known_stops_it_unless_that_is_allowed() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     let (source, cluster) =
         (Source::start(&program, "--rename-command APPEND GLUE"), Cluster::start(1));
     let (node, start) = (&cluster.nodes[0], format!("migrate start {}", source.url()));
@@ -178,9 +183,10 @@ fn a_command_that_is_not_known_stops_it_unless_that_is_allowed() {
     assert_eq!(node.say("MGET a last"), "b 1");
 }
 
+#[needs(valkey)]
 #[test]
 fn conditions_of_later_versions_have_held_at_the_source() {
-    let Some(program) = valkey() else { return };
+    let program = valkey();
     let (source, cluster) = (Source::start(&program, ""), Cluster::start(1));
     expect(&cluster.nodes[0], &format!("migrate start {}", source.url()), 0, &[]);
     await_no_lag(&cluster.nodes[0]);
@@ -192,9 +198,10 @@ fn conditions_of_later_versions_have_held_at_the_source() {
     assert_same(&source, &cluster.nodes[0]);
 }
 
+#[needs(redis)]
 #[test]
 fn a_cluster_without_room_says_so_and_goes_on_when_it_has_some() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     let (source, cluster) = (Source::start(&program, ""), Cluster::start(1));
     let node = &cluster.nodes[0];
     expect(node, &format!("migrate start {}", source.url()), 0, &[]);
@@ -209,9 +216,10 @@ fn a_cluster_without_room_says_so_and_goes_on_when_it_has_some() {
     assert_same(&source, node);
 }
 
+#[needs(redis)]
 #[test]
 fn an_abort_does_not_open_a_source_from_which_another_cluster_has_taken_over() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     let (source, clusters) = (Source::start(&program, ""), [Cluster::start(1), Cluster::start(1)]);
     for cluster in &clusters {
         expect(&cluster.nodes[0], &format!("migrate start {}", source.url()), 0, &[]);
@@ -222,9 +230,10 @@ fn an_abort_does_not_open_a_source_from_which_another_cluster_has_taken_over() {
     assert!(source.say("SET a b").starts_with("NOREPLICAS"));
 }
 
+#[needs(redis)]
 #[test]
 fn a_cut_over_from_a_replica_waits_for_what_only_its_master_has() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     let (master, cluster) = (Source::start(&program, ""), Cluster::start(1));
     let replica = Source::start(&program, &format!("--replicaof 127.0.0.1 {}", master.port));
     let node = &cluster.nodes[0];
@@ -236,9 +245,10 @@ fn a_cut_over_from_a_replica_waits_for_what_only_its_master_has() {
     assert_eq!(node.say("GET last"), "1");
 }
 
+#[needs(redis)]
 #[test]
 fn a_source_may_ask_for_certificates_and_a_password_which_is_told_to_nobody() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     let cluster = Cluster::start(1);
     let (node, dir, port) =
         (&cluster.nodes[0], cluster.dir().join("tls").display().to_string(), free_port());

@@ -3,8 +3,10 @@
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-use super::sources::{Source, assert_same, expect, redis, run, until, valkey};
-use crate::processes::{Cluster, Node};
+use needs::needs;
+
+use super::sources::{Source, assert_same, expect, redis, run, valkey};
+use crate::processes::{Cluster, Node, until};
 
 /// A source with data, and its snapshot.
 fn saved(program: &std::path::Path) -> (Source, String) {
@@ -15,9 +17,10 @@ fn saved(program: &std::path::Path) -> (Source, String) {
     (source, file)
 }
 
+#[needs(redis, valkey)]
 #[test]
 fn snapshots_arrive_whole_and_may_be_imported_again() {
-    for program in [redis(), valkey()].into_iter().flatten() {
+    for program in [redis(), valkey()] {
         let ((source, file), cluster) = (saved(&program), Cluster::start(1));
         let (node, import) = (&cluster.nodes[0], format!("import rdb {file}"));
         expect(node, &format!("{import} --dry-run"), 0, &["1519 keys and 1 libraries would be"]);
@@ -42,9 +45,10 @@ fn snapshots_arrive_whole_and_may_be_imported_again() {
     }
 }
 
+#[needs(redis)]
 #[test]
 fn verify_finds_every_kind_of_difference() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     let ((source, file), cluster) = (saved(&program), Cluster::start(1));
     let node = &cluster.nodes[0];
     expect(node, &format!("import rdb {file}"), 0, &[]);
@@ -66,9 +70,10 @@ fn verify_finds_every_kind_of_difference() {
     expect(node, &format!("{verify} --sample 5"), 1, &["6 keys were compared"]);
 }
 
+#[needs(redis)]
 #[test]
 fn of_a_damaged_snapshot_nothing_is_written() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     let ((_source, file), cluster) = (saved(&program), Cluster::start(1));
     let (node, whole) = (&cluster.nodes[0], std::fs::read(&file).unwrap());
     let mut changed = whole.clone();
@@ -88,12 +93,10 @@ fn of_a_damaged_snapshot_nothing_is_written() {
     }
 }
 
+#[needs(redis, root)]
 #[test]
 fn a_full_disk_ends_an_import_into_a_directory() {
-    let Some(program) = redis() else { return };
-    if !rustix::process::geteuid().is_root() {
-        return crate::missing::skip("root, for a small disk");
-    }
+    let program = redis();
     let (source, disk) = (Source::start(&program, ""), tempfile::tempdir().unwrap());
     let fill = "for key = 1, 50000 do redis.call('SET', key, redis.sha1hex(key)) end";
     source.client().request(&["EVAL", fill, "0"]).unwrap();
@@ -111,9 +114,10 @@ fn a_full_disk_ends_an_import_into_a_directory() {
     }
 }
 
+#[needs(valkey)]
 #[test]
 fn a_cluster_is_founded_with_a_snapshot() {
-    let Some(program) = valkey().or_else(redis) else { return };
+    let program = valkey();
     let ((source, file), dir) = (saved(&program), tempfile::tempdir().unwrap());
     let dirs = ["founder", "other"].map(|name| dir.path().join(name));
     let import = format!("import rdb {file} --data-dir {}", dirs[0].display());
@@ -126,10 +130,10 @@ fn a_cluster_is_founded_with_a_snapshot() {
     cluster.assert_equal_digests();
 }
 
+#[needs(redis, valkey)]
 #[test]
 fn append_only_files_are_replayed_as_redis_loads_them() {
     for (program, preamble) in [(redis(), "no"), (valkey(), "yes")] {
-        let Some(program) = program else { continue };
         let options =
             format!("--appendonly yes --appendfsync always --aof-use-rdb-preamble {preamble}");
         let (source, cluster) = (
@@ -177,11 +181,11 @@ fn what_an_append_only_file_cannot_give_is_named() {
     assert_eq!(node.say("GET a"), "1");
 }
 
+#[needs(redis, valkey)]
 #[test]
 fn a_scan_needs_no_dump_and_goes_on_where_it_has_failed() {
     let lacks = "--rename-command DUMP X1 --rename-command PEXPIRETIME X2";
     for (program, options) in [(redis(), lacks), (valkey(), "")] {
-        let Some(program) = program else { continue };
         let (source, cluster) = (Source::start(&program, options), Cluster::start(1));
         source.fill();
         if !options.is_empty() {
@@ -206,9 +210,10 @@ fn a_scan_needs_no_dump_and_goes_on_where_it_has_failed() {
     }
 }
 
+#[needs(redis)]
 #[test]
 fn a_scan_that_goes_on_names_what_the_one_before_has_left_out() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     let (source, cluster) = (Source::start(&program, ""), Cluster::start(1));
     source.say("SET closed 1; SELECT 1; SET app:taken 1; ACL SETUSER app on >word ~app:* +@all");
     let (node, place) = (&cluster.nodes[0], cluster.dir().join("place"));
@@ -224,9 +229,10 @@ fn a_scan_that_goes_on_names_what_the_one_before_has_left_out() {
     expect(node, &import, 2, &["left out: 1", "closed"]);
 }
 
+#[needs(valkey)]
 #[test]
 fn what_a_user_may_not_ask_is_not_taken_to_be_absent() {
-    let Some(program) = valkey() else { return };
+    let program = valkey();
     let (source, cluster) = (Source::start(&program, ""), Cluster::start(1));
     source.say("HSET app:hash a 1; HEXPIRE app:hash 100000 FIELDS 1 a; ACL SETUSER app on >word ~app:* +@all -function");
     let (node, url) = (&cluster.nodes[0], format!("redis://app:word@127.0.0.1:{}", source.port));
@@ -235,9 +241,10 @@ fn what_a_user_may_not_ask_is_not_taken_to_be_absent() {
     expect(node, &format!("migrate verify {url}"), 1, &["differences: 1", "functions: NOPERM"]);
 }
 
+#[needs(redis)]
 #[test]
 fn redis_moves_keys_here_with_its_own_tools() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     let cluster = Cluster::start(1);
     let node = &cluster.nodes[0];
     // A node of Redis Cluster sends RESTORE-ASKING.

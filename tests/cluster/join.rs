@@ -14,7 +14,7 @@ use rustix::process::{Signal, kill_process};
 use talus::commands::FEATURE_LEVEL;
 
 use crate::load::{Counting, Load, assert_found};
-use crate::processes::{Cluster, Node, cli_at, free_port};
+use crate::processes::{Cluster, Node, PATIENCE, cli_at, free_port};
 
 fn ask(node: &Node, request: JoinRequest) -> JoinReply {
     let url = format!("http://127.0.0.1:{}", node.port + 10_000);
@@ -202,7 +202,7 @@ fn a_node_that_is_about_to_follow_writes_nothing() {
     let begun = Instant::now();
     // Until it is refused, this leaves no data because of which the node would not follow.
     while !is_down(&writing.request(&["DEL", "k"]).unwrap()) {
-        assert!(begun.elapsed() < Duration::from_secs(10), "it writes all the time");
+        assert!(begun.elapsed() < PATIENCE, "it writes all the time");
     }
     assert!(is_down(&writing.request(&["SET", "k", "v"]).unwrap()), "written");
     assert!(matches!(asking.receive().unwrap(), Reply::Error(_)), "it follows nobody");

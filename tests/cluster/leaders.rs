@@ -32,7 +32,7 @@ fn the_lowest_priority_leads_next_but_not_zero() {
     cluster.wait_for("the lowest to lead", |it| it.leader() == Some(third));
     // Only who has the end of the log can be elected.
     assert_eq!(cluster.nodes[third].say("SET k v"), "OK");
-    assert_eq!(cluster.nodes[third].say("WAIT 2 5000"), "2");
+    assert_eq!(cluster.nodes[third].say("WAIT 2 0"), "2");
     cluster.nodes[third].kill();
     assert_eq!(cluster.await_leader(), second);
     cluster.nodes[third].restart();

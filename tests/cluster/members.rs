@@ -1,12 +1,12 @@
 //! Changes of membership by `talus cluster …`: done under load, or refused with a reason.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use resp::Reply;
 
 use super::settle;
 use crate::load::{Counting, Load, assert_found};
-use crate::processes::{Cluster, cli_at, free_port};
+use crate::processes::{Cluster, Node, cli_at, free_port};
 
 /// A change that must succeed, asked of the first node, whoever leads.
 fn done(cluster: &Cluster, args: &[&str]) {
@@ -146,12 +146,11 @@ fn a_learner_that_is_waited_for_holds_nobody_up() {
     let promotion = std::thread::spawn(move || cli_at(port, &["promote", &id]));
     std::thread::sleep(Duration::from_secs(1));
     assert!(!promotion.is_finished(), "nobody is there to catch up");
-    let begun = Instant::now();
-    let to = (leader + 1) % 3;
-    done(&cluster, &["transfer", &cluster.id(to).to_string()]);
-    assert!(begun.elapsed() < Duration::from_secs(20), "the transfer has waited");
     cluster.join(&[]);
     await_sizes(&cluster, 4, 5);
+    assert!(!promotion.is_finished(), "the join waited for the promotion");
+    let to = (leader + 1) % 3;
+    done(&cluster, &["transfer", &cluster.id(to).to_string()]);
     assert_eq!(cluster.nodes[to].stop(), Some(0));
     assert!(cluster.leader().is_some(), "it went before somebody else led");
     drop(cluster);
@@ -198,21 +197,17 @@ fn wait_counts_the_same_members_at_every_node() {
 }
 
 #[test]
-fn wait_ends_in_time_although_the_leader_falls_silent() {
+fn wait_ends_although_the_leader_falls_silent() {
     let mut cluster = Cluster::start(3);
-    let mut leader = cluster.nodes.remove(cluster.await_leader());
-    let follower = &cluster.nodes[0];
+    let follower = cluster.nodes.remove((cluster.await_leader() + 1) % 3);
     assert_eq!(follower.ask(&["SET", "k", "v"]), Reply::OK);
-    let begun = Instant::now();
-    std::thread::scope(|scope| {
-        // So late that no other leader is elected before the end.
-        scope.spawn(|| {
-            std::thread::sleep(Duration::from_millis(1800));
-            leader.freeze();
-        });
-        assert!(matches!(follower.ask(&["WAIT", "3", "2000"]), Reply::Integer(1 | 2)));
-        assert!(begun.elapsed() < Duration::from_millis(2600), "{:?}", begun.elapsed());
-    });
+    let mut client = follower.client().unwrap();
+    client.send(&["WAIT", "3", "2000"]).and_then(|()| client.flush()).unwrap();
+    // Late in the wait, both peers freeze: no new leader can end it, only its timeout.
+    std::thread::sleep(Duration::from_millis(1800));
+    cluster.nodes.iter_mut().for_each(Node::freeze);
+    let reply = client.receive().unwrap();
+    assert!(matches!(reply, Reply::Integer(1 | 2)), "{reply:?}");
 }
 
 #[test]

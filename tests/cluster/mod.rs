@@ -45,6 +45,7 @@ mod shards_faults;
 mod shards_limits;
 mod shards_outages;
 mod shards_plan;
+mod shards_reads;
 mod shards_rounds;
 mod sources;
 mod stats;
@@ -67,6 +68,7 @@ use crate::load::{Counting, Load, assert_found};
 use crate::processes::{Cluster, Node};
 use resp::Reply;
 
+/// Gives the once-a-second background tasks a turn, before a test asserts that they did nothing.
 fn settle() {
     std::thread::sleep(Duration::from_millis(1500));
 }
@@ -75,11 +77,10 @@ fn settle() {
 fn a_single_node_keeps_what_it_acknowledged_over_kill_9() {
     let mut cluster = Cluster::start(1);
     for round in 0..3 {
-        let load = Load::start(&cluster.addresses(), ["a", "b", "c"][round]);
-        settle();
+        let load = Load::paced(&cluster.addresses(), ["a", "b", "c"][round], Duration::ZERO);
+        load.await_writes(100);
         cluster.nodes[0].kill();
         let tallies = load.stop();
-        assert!(tallies[0].acknowledged.len() > 100, "hardly anything was written");
         cluster.nodes[0].restart();
         cluster.await_leader();
         assert_found(&cluster.nodes[0].address(), &tallies);
@@ -90,17 +91,14 @@ fn a_single_node_keeps_what_it_acknowledged_over_kill_9() {
 fn a_killed_leader_is_replaced_and_rejoins() {
     let mut cluster = Cluster::start(3);
     let load = Load::start(&cluster.addresses(), "k");
-    settle();
+    load.await_writes(100);
     let leader = cluster.await_leader();
     cluster.nodes[leader].kill();
-    settle();
-    settle();
+    load.await_writes(100);
     cluster.nodes[leader].restart();
-    settle();
+    load.await_writes(100);
     let tallies = load.stop();
-    let longest = tallies.iter().map(|t| t.longest_gap).max().unwrap();
-    println!("longest time without an acknowledged write: {longest:?}");
-    assert!(longest < Duration::from_secs(4), "not served for {longest:?}");
+    cluster.await_health();
     for node in &cluster.nodes {
         assert_found(&node.address(), &tallies);
     }
@@ -111,12 +109,12 @@ fn a_killed_leader_is_replaced_and_rejoins() {
 fn killed_followers_and_whole_clusters_come_back() {
     let mut cluster = Cluster::start(3);
     let load = Load::start(&cluster.addresses(), "f");
-    settle();
+    load.await_writes(100);
     let follower = (cluster.await_leader() + 1) % 3;
     cluster.nodes[follower].kill();
-    settle();
+    load.await_writes(100);
     cluster.nodes[follower].restart();
-    settle();
+    load.await_writes(100);
     for node in &mut cluster.nodes {
         node.kill();
     }
@@ -125,6 +123,7 @@ fn killed_followers_and_whole_clusters_come_back() {
         node.restart();
     }
     cluster.await_leader();
+    cluster.await_health();
     for node in &cluster.nodes {
         assert_found(&node.address(), &tallies);
     }
@@ -136,7 +135,7 @@ fn increments_count_once_while_leadership_moves() {
     let cluster = Cluster::start(3);
     let counting = Counting::start(&cluster.addresses(), "counter");
     for _ in 0..4 {
-        std::thread::sleep(Duration::from_millis(700));
+        counting.await_writes(50);
         let leader = cluster.await_leader();
         let to = cluster.id((leader + 1) % 3).to_string();
         let (code, text) = cluster.nodes[leader].cli(&["transfer", &to]);
@@ -182,7 +181,7 @@ fn a_replica_follows_for_good_and_leaves_with_its_data() {
     assert_eq!(replica.info("role"), "slave");
     assert_eq!(cluster.nodes[0].info("connected_slaves"), "1");
     assert_eq!(replica.ask(&["SET", "through", "3"]), Reply::OK);
-    assert_eq!(cluster.nodes[0].ask(&["WAIT", "1", "1000"]), Reply::Integer(1));
+    assert_eq!(cluster.nodes[0].ask(&["WAIT", "1", "0"]), Reply::Integer(1));
     assert_eq!(replica.ask(&["REPLICAOF", "NO", "ONE"]), Reply::OK);
     assert_eq!(replica.ask(&["GET", "through"]), Reply::bulk("3"));
     assert_eq!(replica.ask(&["SET", "own", "4"]), Reply::OK);

@@ -3,6 +3,7 @@
 use std::fs::{canonicalize, read_to_string, write};
 use std::process::{Command, Stdio};
 
+use needs::needs;
 use serde_json::{Value, json};
 
 use super::telemetry::repeat;
@@ -14,7 +15,7 @@ struct Prometheus {
 }
 
 impl Prometheus {
-    fn scraping(cluster: &Cluster) -> Option<Self> {
+    fn scraping(cluster: &Cluster) -> Self {
         let target = |port| url_at(port, "").replace("http://", "");
         let targets = Vec::from_iter(cluster.nodes.iter().map(|node| target(node.port)));
         let config = json!({
@@ -28,7 +29,7 @@ impl Prometheus {
         let mut command = Command::new("prometheus");
         command.arg("--config.file").arg(file).args(["--web.listen-address", &address]);
         command.arg("--storage.tsdb.path").arg(cluster.dir().join("series")).stderr(Stdio::null());
-        Some(Self { address, _process: Tool::start(&mut command)? })
+        Self { address, _process: Tool::start(&mut command) }
     }
 
     /// Null while it starts.
@@ -63,13 +64,12 @@ fn metrics_in(text: &str) -> impl Iterator<Item = &str> {
     words.filter(|word| word.starts_with("talus_") && !word.ends_with('_'))
 }
 
+#[needs(prometheus)]
 #[test]
 fn every_panel_has_something_to_draw_and_every_rule_its_metrics() {
     let backups = tempfile::tempdir().unwrap();
     let cluster = Cluster::start_with(2, &["--backup-location", backups.path().to_str().unwrap()]);
-    let Some(prometheus) = Prometheus::scraping(&cluster) else {
-        return crate::missing::skip("prometheus");
-    };
+    let prometheus = Prometheus::scraping(&cluster);
     let node = &cluster.nodes[0];
     for line in ["SETRANGE large 199999 x", "INCR large", "EXPIRE large 1000", "SAVE"] {
         node.say(line);
@@ -101,11 +101,13 @@ fn every_panel_has_something_to_draw_and_every_rule_its_metrics() {
     }
 }
 
+#[needs(prometheus)]
 #[test]
 fn each_rule_fires_when_it_should() {
-    let tested =
-        Command::new("promtool").args(["test", "rules", "tests/cluster/alerts.yml"]).output();
-    let Ok(tested) = tested else { return crate::missing::skip("promtool") };
+    let tested = Command::new("promtool")
+        .args(["test", "rules", "tests/cluster/alerts.yml"])
+        .output()
+        .unwrap();
     assert!(
         tested.status.success(),
         "{}",

@@ -6,7 +6,7 @@ use std::time::Duration;
 use resp::Reply;
 use resp::client::Client;
 
-use crate::processes::{Cluster, Node};
+use crate::processes::{Cluster, Node, PATIENCE};
 
 pub const CHANNEL: &str = "news";
 
@@ -107,7 +107,7 @@ fn subscribers_of_a_removed_node_are_sent_away() {
     let cluster = Cluster::start(3);
     let removed = (cluster.await_leader() + 1) % 3;
     let mut subscriber = subscribe(&cluster.nodes[removed]);
-    subscriber.set_timeout(Some(Duration::from_secs(40))).unwrap();
+    subscriber.set_timeout(Some(PATIENCE)).unwrap();
     let id = cluster.id(removed).to_string();
     let (code, text) = cluster.nodes[(removed + 1) % 3].cli(&["remove", &id]);
     assert_eq!(code, 0, "remove: {text}");

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use resp::Reply;
 use resp::client::Client;
 
-use crate::processes::{Cluster, Node};
+use crate::processes::{Cluster, Node, until};
 
 /// A lease of 18 s.
 const LONG_LEASE: [&str; 4] =
@@ -14,7 +14,7 @@ const LONG_LEASE: [&str; 4] =
 /// A connection at a level. A node that has just joined may not know yet that the cluster has levels.
 pub fn at_level(node: &Node, level: &str) -> Client {
     let mut client = node.client().unwrap();
-    while client.request(&["DBSIZE"]).unwrap().is_error() {}
+    until("a read", || !client.request(&["DBSIZE"]).unwrap().is_error());
     assert_eq!(say(&mut client, &format!("CLIENT CONSISTENCY {level}")), Reply::OK);
     client
 }
@@ -157,8 +157,8 @@ fn a_lease_outlasts_a_restart_of_who_granted_it_but_no_pause_of_its_holder() {
     let mut cluster = Cluster::start_with(2, &slow);
     cluster.join(&[]);
     await_settled(&cluster);
-    set_patiently(&cluster, 0, "old");
     let granted = Instant::now();
+    set_patiently(&cluster, 0, "old");
     let mut client = at_level(&cluster.nodes[0], "lease");
     cluster.nodes[0].freeze();
     cluster.nodes[1].kill();

@@ -2,14 +2,16 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
-use std::time::Duration;
+
+use needs::needs;
 
 use super::export::{export, fill, fill_streams_and_functions};
 use super::redis_server::{Flavor, RedisServer};
-use super::sources::{expect, until};
+use super::sources::expect;
 use crate::load::Counting;
-use crate::processes::{Cluster, Node};
+use crate::processes::{Cluster, Node, PATIENCE, until};
 
+#[needs(redis, valkey)]
 #[test]
 fn replicas_stay_in_step_over_failovers_without_a_second_full_sync() {
     let mut cluster = Cluster::start(3);
@@ -19,14 +21,9 @@ fn replicas_stay_in_step_over_failovers_without_a_second_full_sync() {
     fill_streams_and_functions(&cluster.nodes[leader]);
     let counting = Counting::start(&[cluster.nodes[first].address()], "count");
     let replica = |flavor, at: usize| RedisServer::replica_of(flavor, &cluster.nodes[at]);
-    let (Some(moves), Some(waits), Some(stays)) = (
-        replica(Flavor::Valkey, leader),
-        replica(Flavor::Redis, leader),
-        replica(Flavor::Redis, second),
-    ) else {
-        counting.stop();
-        return;
-    };
+    let moves = replica(Flavor::Valkey, leader);
+    let waits = replica(Flavor::Redis, leader);
+    let stays = replica(Flavor::Redis, second);
     let line = cluster.nodes[second].info("redis_replica0");
     assert!(line.starts_with(&format!("ip=127.0.0.1,port={},", stays.port)), "{line}");
     assert_eq!(cluster.nodes[first].info("repl_backlog_replid"), moves.info("master_replid"));
@@ -49,16 +46,17 @@ fn replicas_stay_in_step_over_failovers_without_a_second_full_sync() {
 }
 
 /// The judge is the server's own digest at both ends.
+#[needs(redis, valkey)]
 #[test]
 fn what_comes_from_a_redis_goes_back_to_one_unchanged() {
     for flavor in [Flavor::Redis, Flavor::Valkey] {
-        let Some(source) = RedisServer::start(flavor, None) else { continue };
+        let source = RedisServer::start(flavor, None);
         let cluster = Cluster::start(2);
         let node = &cluster.nodes[1];
         source.fill();
         expect(node, &format!("migrate start {}", source.url()), 0, &["follows"]);
         expect(node, "migrate status --wait", 0, &["following"]);
-        let Some(replica) = RedisServer::replica_of(flavor, node) else { continue };
+        let replica = RedisServer::replica_of(flavor, node);
         source.say("INCRBYFLOAT number 0.1; SPOP long-set 9; XADD stream * c 4; RENAME list moved");
         source.say("SUNIONSTORE both set integers; EXPIRE set 9000; COPY long-hash copied DB 4");
         expect(node, "migrate cutover", 0, &["clients may turn"]);
@@ -67,7 +65,7 @@ fn what_comes_from_a_redis_goes_back_to_one_unchanged() {
         assert!(digest.len() == 40 && digest != "0".repeat(40), "{digest}");
         assert_eq!(replica.say("DEBUG DIGEST"), digest, "{flavor:?} as a replica");
         let file = export(&cluster, &["rdb", "--target", &format!("{flavor:?}").to_lowercase()]);
-        let loaded = RedisServer::start(flavor, Some(&file)).unwrap();
+        let loaded = RedisServer::start(flavor, Some(&file));
         assert_eq!(loaded.say("DEBUG DIGEST"), digest, "{flavor:?} from a file");
     }
 }
@@ -75,7 +73,7 @@ fn what_comes_from_a_redis_goes_back_to_one_unchanged() {
 /// The connection of a replica that has sent a request, and the first line of the answer.
 fn ask(node: &Node, request: &str) -> (BufReader<TcpStream>, String) {
     let mut stream = TcpStream::connect(node.address()).unwrap();
-    stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
     stream.write_all(format!("{request}\r\n").as_bytes()).unwrap();
     let mut stream = BufReader::new(stream);
     let first = line(&mut stream);

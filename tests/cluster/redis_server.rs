@@ -8,8 +8,8 @@ use bytes::Bytes;
 use resp::Reply;
 use resp::client::Client;
 
-use super::sources::{Source, redis, until, valkey};
-use crate::processes::{Node, flat};
+use super::sources::{Source, redis, valkey};
+use crate::processes::{Node, flat, until};
 
 /// Which of the two.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,9 +31,9 @@ impl Deref for RedisServer {
 }
 
 impl RedisServer {
-    /// One that has loaded an RDB file, or is empty. None if the program is missing.
-    pub fn start(flavor: Flavor, rdb: Option<&Path>) -> Option<Self> {
-        let program = if flavor == Flavor::Redis { redis() } else { valkey() }?;
+    /// One that has loaded an RDB file, or is empty.
+    pub fn start(flavor: Flavor, rdb: Option<&Path>) -> Self {
+        let program = if flavor == Flavor::Redis { redis() } else { valkey() };
         let mut options =
             "--logfile log --enable-debug-command yes --sanitize-dump-payload yes".to_owned();
         if let Some((dir, name)) = rdb.and_then(|rdb| rdb.parent().zip(rdb.file_name())) {
@@ -41,15 +41,15 @@ impl RedisServer {
         }
         let server = Self(Source::start(&program, &options));
         until("the data to be loaded", || server.say("PING") == "PONG");
-        Some(server)
+        server
     }
 
     /// A replica that has got the data of a node.
-    pub fn replica_of(flavor: Flavor, node: &Node) -> Option<Self> {
-        let server = Self::start(flavor, None)?;
+    pub fn replica_of(flavor: Flavor, node: &Node) -> Self {
+        let server = Self::start(flavor, None);
         server.follow(node);
         server.catch_up(node);
-        Some(server)
+        server
     }
 
     pub fn follow(&self, node: &Node) {

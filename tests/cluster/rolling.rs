@@ -5,13 +5,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::thread::JoinHandle;
-use std::time::Duration;
 
 use resp::Reply;
 use resp::client::Client;
 use talus::commands::FEATURE_LEVEL;
 
-use crate::processes::{Cluster, Node};
+use crate::processes::{Cluster, Node, PATIENCE};
 
 /// Clients that each write a key and read it back, again and again.
 struct Clients {
@@ -74,7 +73,7 @@ impl Retrying {
     fn attempt(&mut self, request: &[&str]) -> Result<Reply, Box<dyn std::error::Error>> {
         let mut client =
             self.open.take().map_or_else(|| Client::connect(&self.addresses[self.at]), Ok)?;
-        client.set_timeout(Some(Duration::from_secs(8)))?;
+        client.set_timeout(Some(PATIENCE))?;
         match client.request(request)? {
             Reply::Error(error) => Err(error.to_string().into()),
             reply => {

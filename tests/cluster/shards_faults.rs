@@ -10,7 +10,7 @@ use resp::Reply;
 use super::shards::{QUARTERS, await_steady, await_votes, play, replicas_in, with_a_bystander};
 use super::verify::{KEY, with_one_spoiled};
 use crate::load::{Load, assert_found};
-use crate::processes::{Cluster, Node, flat};
+use crate::processes::{Cluster, Node, PATIENCE, flat};
 
 /// A snapshot of a shard that is [filled](fill) takes [`SNAPSHOT_MIN`] at least.
 const SLOW: [&str; 2] = ["--set", "raft.snapshot_bytes_per_s=1mb"];
@@ -175,7 +175,7 @@ fn a_token_is_met_at_a_node_while_a_replica_leaves_it() {
     begin_move(&cluster, from, 3);
     let begun = Instant::now();
     while replicas_in(node) == 2 {
-        assert!(begun.elapsed() < Duration::from_secs(60), "the replica stays");
+        assert!(begun.elapsed() < PATIENCE, "the replica stays");
         play(&mut client, &script);
     }
 }
@@ -452,7 +452,7 @@ fn a_connection_between_nodes_outlasts_calls_of_all_shards_that_were_given_up_un
     let cluster = Cluster::start(1);
     let status = cluster.nodes[0].get("/v1/cluster");
     let mut peer = TcpStream::connect(status["members"][0]["rpc"].as_str().unwrap()).unwrap();
-    peer.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+    peer.set_read_timeout(Some(PATIENCE)).unwrap();
     peer.write_all(&sent).unwrap();
     let mut head = [0; 9];
     while head[3] != ping {

@@ -1,7 +1,6 @@
 //! A shard that has a quorum serves, whatever has become of its parent, of another one, or of the system shard.
 
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
 
 use resp::{Protocol, Reply};
 
@@ -101,11 +100,13 @@ fn a_pipeline_waits_only_once_for_a_shard_that_is_down() {
     let cluster = with_a_shard_down();
     let mut client = cluster.nodes[0].client().unwrap();
     play(&mut client, "SET a 1 → OK");
-    let reads = [vec![vec!["GET", "b"]; 20], vec![vec!["GET", "a"]]].concat();
-    let (begun, replies) = (Instant::now(), client.pipeline(&reads).unwrap());
-    assert!(begun.elapsed() < Duration::from_secs(30), "each has waited for three seconds");
-    assert!(replies[..20].iter().all(|it| flat(it).starts_with("CLUSTERDOWN")));
-    assert_eq!(flat(&replies[20]), "1");
+    // One read timeout for each would add up to three minutes, which counts as a hang.
+    let reads = [vec![vec!["GET", "b"]; 60], vec![vec!["GET", "a"]]].concat();
+    let pipeline = std::thread::spawn(move || client.pipeline(&reads).unwrap());
+    cluster.wait_for("the replies", |_| pipeline.is_finished());
+    let replies = pipeline.join().unwrap();
+    assert!(replies[..60].iter().all(|it| flat(it).starts_with("CLUSTERDOWN")));
+    assert_eq!(flat(&replies[60]), "1");
 }
 
 #[test]
@@ -140,7 +141,7 @@ fn a_shard_that_is_down_does_not_keep_waking_the_waiters_of_another() {
 fn wait_counts_the_quorum_of_a_shard_that_is_down() {
     let cluster = with_a_shard_down();
     let mut client = cluster.nodes[0].client().unwrap();
-    play(&mut client, "SET a 1 → OK \n WAIT 1 5000 → 1 \n WAIT 2 100 → 1");
+    play(&mut client, "SET a 1 → OK \n WAIT 1 0 → 1 \n WAIT 2 100 → 1");
 }
 
 fn invalidation(keys: Reply) -> Reply {

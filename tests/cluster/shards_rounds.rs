@@ -1,6 +1,6 @@
 //! Pipelines that are cut among shards set out together, and each keeps its order.
 
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::thread;
 
 use resp::Reply;
@@ -9,6 +9,7 @@ use talus::threads::MANY_CLIENTS;
 
 use super::shards::{QUARTERS, await_steady};
 use super::shards_faults::of_shard;
+use crate::load::await_progress;
 use crate::processes::Cluster;
 
 #[test]
@@ -33,32 +34,33 @@ fn a_pipeline_over_all_shards_takes_one_sync_on_either_thread() {
 }
 
 /// Counts on keys of its own until it is told to stop: in pipelines over so many quarters of the slots, several times each.
-fn count(mut client: Client, name: usize, quarters: usize, stops: &AtomicBool) {
+fn count(mut client: Client, name: usize, quarters: usize, stops: &AtomicBool, done: &AtomicUsize) {
     let incr = |tag| vec!["INCR".to_owned(), format!("{{{tag}}}{name}")];
     let pipeline = Vec::from_iter(QUARTERS[..quarters].repeat(5).into_iter().map(incr));
     for before in (0..).step_by(5).take_while(|_| !stops.load(Relaxed)) {
         let counts = (1..=5).flat_map(|more| vec![Reply::Integer(before + more); quarters]);
         assert_eq!(client.pipeline(&pipeline).unwrap(), Vec::from_iter(counts));
+        done.fetch_add(1, Relaxed);
     }
 }
 
 #[test]
 fn pipelines_count_in_order_and_once_while_shards_split_and_a_leader_dies() {
     let mut cluster = Cluster::start(3);
-    let (stops, pause) = (AtomicBool::new(false), std::time::Duration::from_secs(1));
+    let (stops, done) = (AtomicBool::new(false), [(); 24].map(|()| AtomicUsize::new(0)));
     let clients = Vec::from_iter((0..24).map(|at| cluster.nodes[1 + at % 2].client().unwrap()));
     thread::scope(|scope| {
         for (name, client) in clients.into_iter().enumerate() {
-            let stops = &stops;
-            scope.spawn(move || count(client, name, 1 + name / 6, stops));
+            let (stops, done) = (&stops, &done[name]);
+            scope.spawn(move || count(client, name, 1 + name / 6, stops, done));
         }
         let faults = scope.spawn(|| {
             cluster.nodes[0].expect(&["split", "--shards", "4"], 0, &[]);
-            thread::sleep(pause);
+            await_progress(&done, 10);
             let leads = |first| of_shard(&cluster.nodes[0], "leads", first) == Some(1.0);
             cluster.wait_for("a lead to lose", |_| (0..4).map(|it| it * 4096).any(leads));
             cluster.nodes[0].kill();
-            thread::sleep(3 * pause);
+            await_progress(&done, 10);
         });
         let ended = faults.join();
         stops.store(true, Relaxed);

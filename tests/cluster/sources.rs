@@ -2,12 +2,10 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
 use resp::client::Client;
 
-use crate::missing;
-use crate::processes::{Node, flat, free_port, url_at};
+use crate::processes::{Node, flat, free_port, installed, until, url_at};
 
 /// A process. Dropping it kills it.
 pub struct Source {
@@ -16,22 +14,14 @@ pub struct Source {
     dir: tempfile::TempDir,
 }
 
-/// Debian's Redis, if it is there.
-pub fn redis() -> Option<PathBuf> {
-    program("redis-server".into(), "redis-server")
+/// The Redis in `PATH`.
+pub fn redis() -> PathBuf {
+    "redis-server".into()
 }
 
 /// The Valkey that the environment names.
-pub fn valkey() -> Option<PathBuf> {
-    program(std::env::var_os("TALUS_VALKEY").unwrap_or_default().into(), "TALUS_VALKEY")
-}
-
-fn program(path: PathBuf, what: &str) -> Option<PathBuf> {
-    let runs = Command::new(&path).arg("--version").output().is_ok();
-    if !runs {
-        missing::skip(what);
-    }
-    runs.then_some(path)
+pub fn valkey() -> PathBuf {
+    installed("TALUS_VALKEY")
 }
 
 impl Source {
@@ -112,14 +102,6 @@ impl Source {
 impl Drop for Source {
     fn drop(&mut self) {
         self.kill();
-    }
-}
-
-pub fn until(what: &str, holds: impl Fn() -> bool) {
-    let begun = Instant::now();
-    while !holds() {
-        assert!(begun.elapsed() < Duration::from_secs(60), "waited in vain for {what}");
-        std::thread::sleep(Duration::from_millis(20));
     }
 }
 

@@ -18,7 +18,7 @@ use tonic::Code;
 use tonic::transport::Channel;
 
 use crate::load::{Load, assert_found};
-use crate::processes::{Cluster, Node};
+use crate::processes::{Cluster, Node, until};
 
 const SECRET: &str = "what only members know";
 
@@ -34,15 +34,6 @@ fn rpc(node: &Node) -> String {
 
 fn runtime() -> Runtime {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap()
-}
-
-/// Waits until something holds.
-pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let mut tries = 0..2000;
-    while !holds() {
-        assert!(tries.next().is_some(), "waited in vain for {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }
 
 /// Waits until a node has logged something.

@@ -1,11 +1,10 @@
 //! A node under systemd: what it tells, and SIGHUP. The real one is in `tests/packages/systemd.sh`.
 
 use std::os::unix::net::UnixDatagram;
-use std::time::Duration;
 
 use rustix::process::{Signal, kill_process};
 
-use crate::processes::{Cluster, Node};
+use crate::processes::{Cluster, Node, PATIENCE};
 
 fn await_word(systemd: &UnixDatagram, word: &str) {
     let mut told = [0; 512];
@@ -22,7 +21,7 @@ fn ready_needs_no_quorum_and_the_status_tells_of_it() {
     let mut cluster = Cluster::start(1);
     let socket = cluster.dir().join("notify");
     let systemd = UnixDatagram::bind(&socket).unwrap();
-    systemd.set_read_timeout(Some(Duration::from_secs(40))).unwrap();
+    systemd.set_read_timeout(Some(PATIENCE)).unwrap();
     let (export, join) =
         (format!("export NOTIFY_SOCKET={}", socket.display()), cluster.nodes[0].address());
     let mut node = Node::start_after(&export, cluster.dir(), &["--join", &join]);

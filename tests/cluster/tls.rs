@@ -5,16 +5,15 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
-use std::time::Duration;
 
+use needs::needs;
 use resp::Reply;
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use talus::clock::unix_seconds;
 use talus::config::address::HTTP_ABOVE;
 
-use super::strangers::{assert_turned_away, says, until};
-use crate::missing::skip;
-use crate::processes::{Node, free_port};
+use super::strangers::{assert_turned_away, says};
+use crate::processes::{Node, PATIENCE, free_port, until};
 
 /// What a program says, on both of its outputs.
 fn output(command: &mut Command) -> String {
@@ -76,7 +75,7 @@ impl Files {
         let config = Arc::new(config.with_root_certificates(roots).with_no_client_auth());
         let session = ClientConnection::new(config, "localhost".try_into().unwrap()).unwrap();
         let stream = TcpStream::connect(node.address()).unwrap();
-        stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
         StreamOwned::new(session, stream)
     }
 }
@@ -89,11 +88,9 @@ fn ask(stream: &mut (impl Read + Write), request: &str) -> std::io::Result<Strin
     Ok(line.trim_end().to_owned())
 }
 
+#[needs(redis_cli)]
 #[test]
 fn a_cluster_speaks_nothing_but_tls() {
-    if Command::new("redis-cli").arg("--version").output().is_err() {
-        return skip("redis-cli");
-    }
     let dir = tempfile::tempdir().unwrap();
     let files = Files::init(dir.path().join("tls"), &["a", "b"]);
     let files = Files::init(files.0, &["old", "--days=0"]);

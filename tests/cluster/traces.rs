@@ -2,12 +2,12 @@
 
 use std::fs::{File, read_to_string};
 use std::net::{TcpListener, TcpStream};
-use std::path::Path;
 use std::process::Command;
 
+use needs::needs;
 use serde_json::Value;
 
-use crate::processes::{Cluster, Tool, free_port};
+use crate::processes::{Cluster, Tool, free_port, installed};
 
 fn cluster_tracing_to(port: u16, voters: usize) -> Cluster {
     let endpoint = format!("--set=trace.endpoint=http://127.0.0.1:{port}");
@@ -30,18 +30,15 @@ fn trace(spans: &[Value], root: &str) -> Vec<String> {
     lines
 }
 
+#[needs(clients)]
 #[test]
 fn a_write_is_traced_through_forwarding_consensus_and_apply() {
-    // Where `make setup-test` puts it.
-    let python = Path::new(env!("CARGO_TARGET_TMPDIR")).join("../../clients/venv/bin/python");
-    if !python.exists() {
-        return crate::missing::skip("opentelemetry-proto for Python");
-    }
+    let python = installed("TALUS_CLIENTS").join("venv/bin/python");
     let port = free_port();
     let cluster = cluster_tracing_to(port, 2);
     let (file, mut collector) = (cluster.dir().join("spans"), Command::new(python));
     collector.args(["tests/cluster/collector.py", &port.to_string()]);
-    let _collector = Tool::start(collector.stdout(File::create(&file).unwrap())).unwrap();
+    let _collector = Tool::start(collector.stdout(File::create(&file).unwrap()));
     cluster.wait_for("the collector", |_| TcpStream::connect(("127.0.0.1", port)).is_ok());
     let leader = cluster.await_leader();
     let (leader, follower) = (&cluster.nodes[leader], &cluster.nodes[1 - leader]);

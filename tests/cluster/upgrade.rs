@@ -2,17 +2,17 @@
 //! has one command more, of one feature level more.
 
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use resp::Reply;
 use talus::commands::FEATURE_LEVEL;
 
 use crate::load::{Load, assert_found};
-use crate::processes::{Cluster, Node, url_at};
+use crate::processes::{Cluster, Node, until, url_at};
 
 const NEXT_LEVEL: u32 = FEATURE_LEVEL + 1;
 
-/// Built with the tests; by itself with `cargo build --release --example next`.
+/// Built with the tests; by itself with `cargo build --example next`.
 fn next_version() -> PathBuf {
     let next = PathBuf::from(this_version()).with_file_name("examples").join("next");
     assert!(next.exists(), "{} is missing: build the examples", next.display());
@@ -47,11 +47,7 @@ fn level(node: &Node) -> u32 {
 /// Runs a node as a version that must not go on, and returns what it says.
 fn last_words(node: &mut Node) -> String {
     node.spawn();
-    let begun = Instant::now();
-    while !node.has_ended() {
-        assert!(begun.elapsed() < Duration::from_secs(20), "it goes on: {}", node.log());
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    until("the node to exit", || node.has_ended());
     node.log()
 }
 

@@ -65,15 +65,14 @@ enum Verdict {
 }
 
 impl Judge {
-    /// None if one of the others is not there.
-    pub fn start() -> Option<Self> {
-        let (redis, valkey) = (Process::redis().unwrap()?, Process::valkey().unwrap()?);
+    pub fn start() -> Self {
+        let (redis, valkey) = (Process::redis().unwrap(), Process::valkey().unwrap());
         let (talus, talus_ms) = (Machine::new(), Machine::BEGIN_MS);
-        let stand_in = Process::valkey().unwrap()?;
+        let stand_in = Process::valkey().unwrap();
         let (own, mut newer) = (unknown_to(&valkey), unknown_to(&redis));
         newer.retain(|row| own.iter().all(|own| own.id != row.id));
         let (answers, apart) = (0, BTreeMap::new());
-        Some(Self { talus, talus_ms, redis, valkey, stand_in, own, newer, answers, apart })
+        Self { talus, talus_ms, redis, valkey, stand_in, own, newer, answers, apart }
     }
 
     /// Whether there is anybody to compare a command with.

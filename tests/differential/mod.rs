@@ -23,6 +23,7 @@ use crate::requests::Times;
 use crate::runner::render::quoted;
 use bytes::Bytes;
 use judge::{Difference, Judge};
+use needs::needs;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
@@ -41,11 +42,10 @@ const STEPS_MAX: usize = 50;
 /// No key dies while a session lasts, except those that are dead at once.
 const LIVES_MS: std::ops::Range<i64> = 1_000_000..9_000_000_000;
 
+#[needs(redis, valkey)]
 #[test]
 fn random_sessions_are_answered_as_by_redis_and_valkey() {
-    let Some(mut judge) = Judge::start() else {
-        return crate::missing::skip("redis-server, or the Valkey that TALUS_VALKEY names");
-    };
+    let mut judge = Judge::start();
     let number = |name: &str| env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
     let time = number("DIFFERENTIAL_SECONDS").map(Duration::from_secs);
     let usual = if time.is_some() { wall_clock_ms() } else { EVERY_TIME.0 };

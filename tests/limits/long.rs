@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use resp::Reply;
 
 use super::{MB, Node, Raw, await_clients, node, peak_memory, reset_peak_memory};
+use crate::processes::until;
 
 /// Replies are written while they are made, so they may be longer than what a node may hold.
 #[test]
@@ -283,11 +284,7 @@ fn a_fault_amid_a_long_transaction_stops_the_node() {
     // It may end with an error, as the node does.
     let _ = raw.stream.read_to_end(&mut rest);
     assert!(rest.len() < LEN, "the damage was not seen");
-    let begun = Instant::now();
-    while !node.has_ended() {
-        assert!(begun.elapsed() < Duration::from_secs(10), "the node goes on");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    until("the node to exit", || node.has_ended());
     assert!(node.log().contains("a fault; this node stops"));
 }
 

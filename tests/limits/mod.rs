@@ -6,7 +6,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use crate::processes::Node;
+use crate::processes::{Node, PATIENCE};
 use resp::Reply;
 
 fn config(node: &Node, name: &str) -> String {
@@ -68,7 +68,7 @@ struct Raw {
 impl Raw {
     fn open(node: &Node) -> Self {
         let stream = TcpStream::connect(node.address()).unwrap();
-        let patience = Some(Duration::from_secs(20));
+        let patience = Some(PATIENCE);
         stream.set_write_timeout(patience).unwrap();
         stream.set_read_timeout(patience).unwrap();
         Self { stream: BufReader::new(stream) }
@@ -124,7 +124,7 @@ fn await_clients(node: &Node, what: &str, is_right: impl Fn(&str) -> bool) {
         if is_right(&list) {
             return;
         }
-        assert!(begun.elapsed() < Duration::from_secs(15), "not {what}: {list}");
+        assert!(begun.elapsed() < PATIENCE, "not {what}: {list}");
         std::thread::sleep(Duration::from_millis(20));
     }
 }

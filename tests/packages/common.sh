@@ -18,7 +18,7 @@ groups() {
 if [[ -z ${WORK:-} || $$ != 1 ]]; then
   if ! unshare --mount --cgroup true 2>/dev/null; then
     echo "skipped for want of root: $0"
-    [[ -z ${TALUS_TEST_ALL:-} ]]
+    [[ -z ${TALUS_TEST_ALL:-} && ${CI:-} != true ]]
     exit
   fi
   WORK=$(mktemp -d) && export WORK

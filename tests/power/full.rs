@@ -4,12 +4,13 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use jepsen::cluster::disk::{Store, cut_power};
+use needs::needs;
 use resp::Reply;
 use rustix::fs::{FallocateFlags, fallocate};
 
 use super::Machines;
 use crate::load::{Tally, assert_found};
-use crate::processes::{Node, url_at};
+use crate::processes::{Node, PATIENCE, url_at};
 
 const MEGABYTES: u64 = 365;
 
@@ -74,9 +75,10 @@ fn await_room(machines: &Machines) {
     println!("room after {took:?}");
 }
 
+#[needs(disks)]
 #[test]
 fn a_cluster_that_fills_its_disks_reads_and_deletes_and_then_writes_again() {
-    let Some(machines) = Machines::with(3, MEGABYTES, &[]) else { return };
+    let machines = Machines::with(3, MEGABYTES, &[]);
     let node = &machines.cluster.nodes[1];
     let first = write(node, "first", usize::MAX);
     println!("{} values fit", first.acknowledged.len());
@@ -91,9 +93,10 @@ fn a_cluster_that_fills_its_disks_reads_and_deletes_and_then_writes_again() {
     machines.cluster.assert_equal_digests();
 }
 
+#[needs(disks)]
 #[test]
 fn a_node_starts_on_a_disk_without_a_free_byte() {
-    let Some(mut machines) = Machines::with(1, MEGABYTES, &[]) else { return };
+    let mut machines = Machines::with(1, MEGABYTES, &[]);
     let node = &mut machines.cluster.nodes[0];
     let tally = write(node, "first", usize::MAX);
     node.kill();
@@ -107,9 +110,10 @@ fn a_node_starts_on_a_disk_without_a_free_byte() {
     await_room(&machines);
 }
 
+#[needs(disks)]
 #[test]
 fn one_full_disk_stops_nobody_else() {
-    let Some(machines) = Machines::with(3, MEGABYTES, &[]) else { return };
+    let machines = Machines::with(3, MEGABYTES, &[]);
     let (cluster, nodes) = (&machines.cluster, machines.by_role());
     let other = &cluster.nodes[nodes[1]];
     let filler = take_the_rest(&machines.disks[nodes[0]]);
@@ -123,12 +127,10 @@ fn one_full_disk_stops_nobody_else() {
     cluster.assert_equal_digests();
 }
 
+#[needs(disks)]
 #[test]
 fn a_follower_without_a_reserve_takes_no_more_than_fits() {
-    let Some(machines) = Machines::with(3, MEGABYTES, &["--set=storage.disk_reserve_bytes=0"])
-    else {
-        return;
-    };
+    let machines = Machines::with(3, MEGABYTES, &["--set=storage.disk_reserve_bytes=0"]);
     // Who has led has greeted all others. Without a free byte it could not write their starts down, and would not learn
     // that they have room.
     let (cluster, nodes) = (&machines.cluster, machines.by_role());
@@ -175,9 +177,10 @@ fn assert_recovers(machines: &mut Machines, tally: Tally) {
     assert_eq!(node.ask(&["DEBUG", "DIGEST"]), digest);
 }
 
+#[needs(disks)]
 #[test]
 fn flushes_and_snapshots_that_find_no_room_wait_for_it() {
-    let Some(mut machines) = Machines::with(1, MEGABYTES, &[]) else { return };
+    let mut machines = Machines::with(1, MEGABYTES, &[]);
     let (cluster, disk) = (&machines.cluster, &machines.disks[0]);
     let node = &cluster.nodes[0];
     let says = |text| cluster.wait_for(text, |_| node.log().contains(text));
@@ -200,9 +203,10 @@ fn flushes_and_snapshots_that_find_no_room_wait_for_it() {
     assert_recovers(&mut machines, tally);
 }
 
+#[needs(disks)]
 #[test]
 fn a_node_that_waits_for_room_can_be_stopped() {
-    let Some(mut machines) = Machines::with(1, MEGABYTES, &[]) else { return };
+    let mut machines = Machines::with(1, MEGABYTES, &[]);
     let (cluster, disk) = (&mut machines.cluster, &machines.disks[0]);
     let mut tally = write(&cluster.nodes[0], "first", 50);
     while_all_is_taken(disk, u64::MAX, || {
@@ -219,9 +223,10 @@ fn a_node_that_waits_for_room_can_be_stopped() {
     assert_found(&cluster.nodes[0].address(), &[tally]);
 }
 
+#[needs(disks)]
 #[test]
 fn a_compaction_that_loses_its_room_is_tried_again() {
-    let Some(mut machines) = Machines::with(1, MEGABYTES, &[]) else { return };
+    let mut machines = Machines::with(1, MEGABYTES, &[]);
     let (node, disk) = (&machines.cluster.nodes[0], &machines.disks[0]);
     let mut tally = write(node, "first", 1000);
     delete_some(node, &mut tally);
@@ -241,7 +246,7 @@ fn fill_log(node: &Node) {
     let (mut client, key) = (node.client().unwrap(), b"{b}".repeat(17_000));
     let (begun, said) = (Instant::now(), node.log().len());
     while !node.log()[said..].contains("the log waits for room") {
-        assert!(begun.elapsed() < Duration::from_secs(40), "the log has room");
+        assert!(begun.elapsed() < PATIENCE, "the log has room");
         client.request(&[b"DEL", &key[..]]).unwrap();
     }
 }
@@ -250,20 +255,21 @@ const WITHOUT_RESERVE: [&str; 2] =
     ["--set=storage.disk_reserve_bytes=0", "--set=raft.write_timeout_ms=1000"];
 
 /// Three nodes that are all short of room, so that the leader does not hand over in good time.
-fn short_of_room() -> Option<Machines> {
-    let machines = Machines::with(3, MEGABYTES, &WITHOUT_RESERVE)?;
+fn short_of_room() -> Machines {
+    let machines = Machines::with(3, MEGABYTES, &WITHOUT_RESERVE);
     let cluster = &machines.cluster;
     for node in &cluster.nodes {
         assert_eq!(node.say("CONFIG SET storage.disk_free_min 360mb"), "OK");
     }
     cluster
         .wait_for("refusals", |c| c.nodes.iter().all(|it| is_refusal(&it.ask(&["SET", "k", "v"]))));
-    Some(machines)
+    machines
 }
 
+#[needs(disks)]
 #[test]
 fn a_leader_whose_log_gets_no_file_keeps_nobody_from_deleting() {
-    let Some(machines) = short_of_room() else { return };
+    let machines = short_of_room();
     let (cluster, nodes) = (&machines.cluster, machines.by_role());
     let (full, other) = (&cluster.nodes[nodes[0]], &cluster.nodes[nodes[1]]);
     while_all_is_taken(&machines.disks[nodes[0]], u64::MAX, || {
@@ -276,15 +282,17 @@ fn a_leader_whose_log_gets_no_file_keeps_nobody_from_deleting() {
     cluster.assert_equal_digests();
 }
 
+#[needs(disks)]
 #[test]
 fn a_member_whose_log_gets_no_file_can_be_stopped() {
-    let Some(machines) = short_of_room() else { return };
+    let machines = short_of_room();
     stop_without_log(machines.by_role()[0], machines);
 }
 
+#[needs(disks)]
 #[test]
 fn a_leader_of_a_shard_whose_log_gets_no_file_can_be_stopped() {
-    let Some(machines) = short_of_room() else { return };
+    let machines = short_of_room();
     machines.cluster.nodes[0].expect(&["split", "--shards", "2"], 0, &[]);
     // A follower would refuse the entries that are to fill its log.
     let leads = |node: &Node| node.metric("talus_shard_leads{shard=\"0\"}") == Some(1.0);
@@ -297,15 +305,16 @@ fn stop_without_log(leader: usize, mut machines: Machines) {
     while_all_is_taken(&machines.disks[leader], u64::MAX, || {
         fill_log(&cluster.nodes[leader]);
         cluster.wait_for("a deletion", |c| !c.nodes[other].ask(&["DEL", "b"]).is_error());
-        let (full, begun) = (&mut cluster.nodes[leader], Instant::now());
+        let full = &mut cluster.nodes[leader];
         assert_eq!(full.stop(), Some(0), "{}", full.log());
-        assert!(begun.elapsed() < Duration::from_secs(10), "it has waited for its consensus");
+        assert!(!full.log().contains("Raft did not stop in time"), "{}", full.log());
     });
 }
 
+#[needs(disks)]
 #[test]
 fn a_log_that_gets_no_file_waits_for_one_and_can_be_stopped() {
-    let Some(mut machines) = Machines::with(1, MEGABYTES, &WITHOUT_RESERVE) else { return };
+    let mut machines = Machines::with(1, MEGABYTES, &WITHOUT_RESERVE);
     let tally = write(&machines.cluster.nodes[0], "first", 20);
     while_all_is_taken(&machines.disks[0], u64::MAX, || {
         let node = &machines.cluster.nodes[0];
@@ -324,20 +333,21 @@ fn a_log_that_gets_no_file_waits_for_one_and_can_be_stopped() {
 }
 
 /// Two shards, whose logs are soon gone.
-fn with_shards(nodes: usize) -> Option<Machines> {
+fn with_shards(nodes: usize) -> Machines {
     let more = [
         "--set=storage.disk_reserve_bytes=0",
         "--set=storage.disk_free_min=1mb",
         "--set=shards.move_bytes_per_s=10mb",
     ];
-    let machines = Machines::with(nodes, MEGABYTES, &[super::SETTINGS, &more].concat())?;
+    let machines = Machines::with(nodes, MEGABYTES, &[super::SETTINGS, &more].concat());
     machines.cluster.nodes[0].expect(&["split", "--shards", "2"], 0, &[]);
-    Some(machines)
+    machines
 }
 
+#[needs(disks)]
 #[test]
 fn a_node_with_room_for_one_of_two_snapshots_gets_that_and_follows_its_shard() {
-    let Some(mut machines) = with_shards(3) else { return };
+    let mut machines = with_shards(3);
     let (cluster, disk, tags) = (&mut machines.cluster, &machines.disks[2], ["{a}", "{b}"]);
     cluster.nodes[2].kill();
     tags.into_iter().for_each(|tag| _ = write(&cluster.nodes[0], tag, 600));
@@ -360,9 +370,10 @@ fn a_node_with_room_for_one_of_two_snapshots_gets_that_and_follows_its_shard() {
     cluster.wait_for("both", |_| tags.into_iter().all(follows));
 }
 
+#[needs(disks)]
 #[test]
 fn a_node_without_a_free_byte_hears_that_its_replica_has_moved_and_goes_on() {
-    let Some(mut machines) = with_shards(3) else { return };
+    let mut machines = with_shards(3);
     machines.cluster.join(&[]);
     let (cluster, disk) = (&machines.cluster, &machines.disks[0]);
     let (full, files) = (&cluster.nodes[0], cluster.nodes[0].dir().join("life-1/shard-1.0"));
@@ -380,9 +391,10 @@ fn a_node_without_a_free_byte_hears_that_its_replica_has_moved_and_goes_on() {
     await_room(&machines);
 }
 
+#[needs(disks)]
 #[test]
 fn what_is_deleted_in_one_shard_is_freed_although_another_has_no_room_to_compact() {
-    let Some(machines) = with_shards(1) else { return };
+    let machines = with_shards(1);
     let (node, disk) = (&machines.cluster.nodes[0], &machines.disks[0]);
     let tallies = [("{a}", 900), ("{b}", 300)].map(|(tag, count)| write(node, tag, count));
     assert_eq!(node.say("SAVE"), "OK");

@@ -8,13 +8,14 @@ mod full;
 mod stall;
 
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::load::{Load, Tally, assert_found};
-use crate::processes::{Cluster, Node};
+use crate::processes::{Cluster, Node, until};
 use count::{Count, Counting};
 use jepsen::cluster::disk::{self, Store};
 use jepsen::cluster::guard::{self, Guard};
+use needs::needs;
 
 const DISK_MEGABYTES: u64 = 512;
 
@@ -25,10 +26,6 @@ const SETTINGS: &[&str] = &[
     "--set=raft.log_keep_bytes=1mb",
     "--set=storage.memory_bytes=32mb",
 ];
-
-/// How long a node may run on after it lost its disk. It notices with its next write to the log,
-/// for which there may have to be an election first.
-const NOTICED_WITHIN: Duration = Duration::from_secs(15);
 
 /// A cluster on disks whose power can be cut. The order of the fields is that of their end: a disk
 /// is unmounted when no process uses it any more.
@@ -42,16 +39,12 @@ struct Machines {
 }
 
 impl Machines {
-    /// So many voters, or none on a machine that lacks something.
-    fn start(voters: usize) -> Option<Self> {
+    /// So many voters.
+    fn start(voters: usize) -> Self {
         Self::with(voters, DISK_MEGABYTES, SETTINGS)
     }
 
-    fn with(voters: usize, megabytes: u64, settings: &[&str]) -> Option<Self> {
-        if let Some(what) = disk::lacks().first() {
-            crate::missing::skip(what);
-            return None;
-        }
+    fn with(voters: usize, megabytes: u64, settings: &[&str]) -> Self {
         let (dir, mark) = (tempfile::tempdir().unwrap(), guard::mark());
         let _guard = Guard::new(&mark).unwrap();
         let image = |number| dir.path().join(format!("{number}.ext4"));
@@ -59,14 +52,7 @@ impl Machines {
         let disks: Vec<Store> = (0..voters as u32).map(disk).collect();
         let places: Vec<PathBuf> = disks.iter().map(|disk| disk.path().to_owned()).collect();
         let cluster = Cluster::start_in(&places, settings);
-        Some(Self {
-            cluster,
-            disks,
-            acknowledged: Vec::new(),
-            counts: Vec::new(),
-            _guard,
-            _dir: dir,
-        })
+        Self { cluster, disks, acknowledged: Vec::new(), counts: Vec::new(), _guard, _dir: dir }
     }
 
     /// All nodes, the leader first.
@@ -81,8 +67,10 @@ impl Machines {
     fn lose_power(&mut self, name: &'static str, victims: &[usize], away: &[usize]) {
         away.iter().for_each(|node| self.cluster.nodes[*node].kill());
         let addresses: Vec<String> = self.cluster.nodes.iter().map(Node::address).collect();
-        let work = (Load::start(&addresses, name), Counting::start(&addresses, name));
-        std::thread::sleep(Duration::from_millis(1500));
+        let work =
+            (Load::paced(&addresses, name, Duration::ZERO), Counting::start(&addresses, name));
+        // Meanwhile the counting clients write megabytes, which rotates and purges the log.
+        work.0.await_writes(1200 / addresses.len());
         self.cut_power(victims, away.len());
         victims.iter().for_each(|node| self.disks[*node].power_on().unwrap());
         [victims, away].concat().iter().for_each(|node| self.cluster.nodes[*node].restart());
@@ -99,11 +87,9 @@ impl Machines {
         let nodes = &mut self.cluster.nodes;
         let said: Vec<usize> = victims.iter().map(|node| nodes[*node].log().len()).collect();
         disk::cut_power(victims.iter().map(|node| self.disks[*node].path())).unwrap();
-        let begun = Instant::now();
-        while victims.iter().filter(|node| nodes[**node].has_ended()).count() < expected {
-            assert!(begun.elapsed() < NOTICED_WITHIN, "a node runs on without its disk");
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        until("the nodes without a disk to exit", || {
+            victims.iter().filter(|node| nodes[**node].has_ended()).count() >= expected
+        });
         for (node, said) in victims.iter().zip(said) {
             let node = &mut nodes[*node];
             assert!(!node.has_ended() || says_so(node, said), "a node ends without a word");
@@ -117,7 +103,6 @@ impl Machines {
         let written: usize = tallies.iter().map(|tally| tally.acknowledged.len()).sum();
         let uncertain: usize = tallies.iter().map(|tally| tally.uncertain).sum();
         println!("{name}: {written} writes acknowledged, {uncertain} uncertain");
-        assert!(written > 20, "hardly anything was written");
         self.acknowledged.extend(tallies);
         self.counts.extend(counting.stop());
     }
@@ -137,17 +122,19 @@ fn says_so(node: &Node, said: usize) -> bool {
     node.log()[said..].lines().any(is_fatal)
 }
 
+#[needs(disks)]
 #[test]
 fn a_single_node_that_loses_power_keeps_what_it_acknowledged() {
-    let Some(mut machines) = Machines::start(1) else { return };
+    let mut machines = Machines::start(1);
     for round in ["a", "b", "c"] {
         machines.lose_power(round, &[0], &[]);
     }
 }
 
+#[needs(disks)]
 #[test]
 fn a_majority_that_loses_power_keeps_what_it_acknowledged() {
-    let Some(mut machines) = Machines::start(3) else { return };
+    let mut machines = Machines::start(3);
     let nodes = machines.by_role();
     machines.lose_power("with the leader", &nodes[..2], &[]);
     let nodes = machines.by_role();
@@ -156,9 +143,10 @@ fn a_majority_that_loses_power_keeps_what_it_acknowledged() {
     machines.lose_power("all who know", &nodes[..2], &nodes[2..]);
 }
 
+#[needs(disks)]
 #[test]
 fn a_whole_cluster_that_loses_power_keeps_what_it_acknowledged() {
-    let Some(mut machines) = Machines::start(3) else { return };
+    let mut machines = Machines::start(3);
     for round in ["a", "b", "c"] {
         machines.lose_power(round, &[0, 1, 2], &[]);
     }

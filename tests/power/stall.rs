@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use needs::needs;
+
 use super::{DISK_MEGABYTES, Machines};
 use crate::load::{Load, assert_found};
 use crate::processes::Node;
@@ -28,16 +30,18 @@ fn assert_goes_on_without(
     cluster.assert_equal_digests();
 }
 
+#[needs(disks)]
 #[test]
 fn a_cluster_goes_on_without_a_leader_or_a_follower_whose_disk_hangs() {
-    let Some(machines) = Machines::start(3) else { return };
+    let machines = Machines::start(3);
     assert_goes_on_without(machines.by_role()[0], "leader", &machines);
     assert_goes_on_without(machines.by_role()[1], "follower", &machines);
 }
 
+#[needs(disks)]
 #[test]
 fn shards_go_on_without_a_leader_whose_disk_hangs() {
-    let Some(machines) = Machines::start(3) else { return };
+    let machines = Machines::start(3);
     let cluster = &machines.cluster;
     cluster.nodes[0].expect(&["split", "--shards", "4"], 0, &[]);
     let leads = |node: &Node| {
@@ -48,11 +52,10 @@ fn shards_go_on_without_a_leader_whose_disk_hangs() {
     assert_goes_on_without(machines.by_role()[1], "{b}", &machines);
 }
 
+#[needs(disks)]
 #[test]
 fn the_only_voter_of_a_shard_still_tells_that_its_disk_hangs() {
-    let Some(machines) = Machines::with(3, DISK_MEGABYTES, &["--set=shards.voters=1"]) else {
-        return;
-    };
+    let machines = Machines::with(3, DISK_MEGABYTES, &["--set=shards.voters=1"]);
     let cluster = &machines.cluster;
     cluster.nodes[0].expect(&["split", "--shards", "2"], 0, &[]);
     cluster.wait_for("one voter each", |it| it.nodes[0].get("/v1/shards")["is_steady"] == true);
@@ -67,9 +70,10 @@ fn the_only_voter_of_a_shard_still_tells_that_its_disk_hangs() {
     assert_found(&cluster.nodes[voter].address(), &load.stop());
 }
 
+#[needs(disks)]
 #[test]
 fn a_voter_that_starts_while_the_disk_of_the_leader_hangs_makes_a_quorum() {
-    let Some(mut machines) = Machines::start(3) else { return };
+    let mut machines = Machines::start(3);
     let (roles, cluster) = (machines.by_role(), &mut machines.cluster);
     cluster.nodes[roles[2]].kill();
     let _frozen = machines.disks[roles[0]].freeze().unwrap();

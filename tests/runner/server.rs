@@ -1,6 +1,5 @@
 //! Servers as real processes on loopback, each with a directory of its own.
 
-use std::env;
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -14,10 +13,7 @@ use tempfile::TempDir;
 
 use super::script::Flavor;
 use super::target::{Link, Target, connect_to};
-use crate::processes::free_port;
-
-/// How long a server may take until it takes writes.
-const START_TIMEOUT: Duration = Duration::from_secs(30);
+use crate::processes::{PATIENCE, free_port, installed};
 
 /// One server, killed when dropped.
 pub struct Process {
@@ -28,17 +24,16 @@ pub struct Process {
 }
 
 impl Process {
-    /// Debian's Redis, if it is installed.
-    pub fn redis() -> io::Result<Option<Self>> {
-        let Some(program) = find_program("redis-server") else { return Ok(None) };
-        Self::start(Flavor::Redis, &program, redis_arguments).map(Some)
+    /// Debian's Redis.
+    pub fn redis() -> io::Result<Self> {
+        let program = PathBuf::from("redis-server");
+        Self::start(Flavor::Redis, &program, redis_arguments)
     }
 
     /// The Valkey named by the environment.
-    pub fn valkey() -> io::Result<Option<Self>> {
-        let program = env::var_os("TALUS_VALKEY").map(PathBuf::from);
-        let Some(program) = program.filter(|program| program.is_file()) else { return Ok(None) };
-        Self::start(Flavor::Valkey, &program, redis_arguments).map(Some)
+    pub fn valkey() -> io::Result<Self> {
+        let program = installed("TALUS_VALKEY");
+        Self::start(Flavor::Valkey, &program, redis_arguments)
     }
 
     /// One node of Talus.
@@ -71,7 +66,7 @@ impl Process {
 
     fn wait_until_ready(&mut self) -> io::Result<()> {
         let begin = Instant::now();
-        while begin.elapsed() < START_TIMEOUT {
+        while begin.elapsed() < PATIENCE {
             if let Some(status) = self.child.try_wait()? {
                 return Err(io::Error::other(format!("{:?} ended: {status}", self.flavor)));
             }
@@ -122,8 +117,4 @@ fn takes_writes(addr: SocketAddr) -> bool {
     let flushed =
         Client::connect_within(addr, timeouts).and_then(|mut client| client.request(&["FLUSHALL"]));
     matches!(flushed, Ok(reply) if reply == Reply::OK)
-}
-
-fn find_program(name: &str) -> Option<PathBuf> {
-    env::split_paths(&env::var_os("PATH")?).map(|dir| dir.join(name)).find(|path| path.is_file())
 }

@@ -11,7 +11,7 @@ use resp::client::{Client, Timeouts};
 use super::script::{Flavor, Script, Step};
 
 /// No reply of a script takes longer, waits included.
-const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// One process, or whatever answers like one.
 pub trait Target {

@@ -27,6 +27,12 @@ fn say(text: &str) -> Step {
     Say(text.to_owned())
 }
 
+/// A short timeout only if the stub hangs on purpose.
+fn timeout(steps: &[Step]) -> Duration {
+    let hangs = steps.iter().any(|step| matches!(step, Hang));
+    Duration::from_secs(if hangs { 1 } else { 60 })
+}
+
 /// Serves one connection; gives everything that it heard.
 fn stub(steps: Vec<Step>) -> (SocketAddr, JoinHandle<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -82,7 +88,7 @@ fn ends(steps: &[Step]) -> (Result<Reply, Trouble>, Result<Reply, Trouble>) {
     let ask = |way: fn(&mut Client, &[&str]) -> Result<Reply, Trouble>| {
         let (address, served) = stub(steps.to_vec());
         let mut client = Client::connect(address).unwrap();
-        client.deadline = Instant::now() + Duration::from_millis(300);
+        client.deadline = Instant::now() + timeout(steps);
         let end = way(&mut client, &SET);
         drop(client);
         served.join().unwrap();
@@ -136,7 +142,7 @@ fn a_late_reply_is_never_taken_for_another_requests() {
     let addresses = addresses(&[address]);
     let mut seat = Seat::pinned(&addresses, 1);
     let client = seat.redis().unwrap();
-    client.deadline = Instant::now() + Duration::from_millis(100);
+    client.deadline = Instant::now() + timeout(&[Hang]);
     let trouble = client.write(&SET).unwrap_err();
     assert_eq!(trouble, Trouble::Unknown("timeout".to_owned()));
     assert!(client.is_broken());
@@ -148,9 +154,10 @@ fn a_late_reply_is_never_taken_for_another_requests() {
 
 /// How a transaction of two commands ends, and what the stub heard.
 fn transaction(steps: Vec<Step>) -> (Result<Option<Vec<Reply>>, Trouble>, String) {
+    let timeout = timeout(&steps);
     let (address, served) = stub(steps);
     let mut client = Client::connect(address).unwrap();
-    client.deadline = Instant::now() + Duration::from_millis(500);
+    client.deadline = Instant::now() + timeout;
     let end = client.transact(&[words(&["APPEND", "k", "1,"]), words(&["GET", "k"])]);
     drop(client);
     (end, served.join().unwrap())

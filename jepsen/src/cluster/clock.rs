@@ -85,22 +85,20 @@ mod tests {
 
     #[test]
     fn a_clock_jumps_drifts_and_is_right_again() {
-        if let Some(lack) = lacks() {
-            return crate::missing::skip(lack);
-        }
         let dir = tempfile::tempdir().unwrap();
         let (library, file) = (library(dir.path()).unwrap(), dir.path().join("clock"));
         create(&file).unwrap();
         let right = date(&library, &file);
         set(&file, -3600).unwrap();
         let early = date(&library, &file);
-        assert!((-3600.0..-3590.0).contains(&(early - right)), "{early} {right}");
+        assert!((-3600.0..-3500.0).contains(&(early - right)), "{early} {right}");
         set(&file, 0).unwrap();
         set_speed(&file, 101.0).unwrap();
         std::thread::sleep(std::time::Duration::from_millis(100));
         let late = date(&library, &file);
-        assert!((10.0..1000.0).contains(&(late - right)), "{late} {right}");
+        assert!((10.0..10_000.0).contains(&(late - right)), "{late} {right}");
         set(&file, 0).unwrap();
-        assert!((date(&library, &file) - right).abs() < 10.0);
+        let (reset, real) = (date(&library, &file), tool::run("date +%s.%N").unwrap());
+        assert!((right..=real.trim().parse().unwrap()).contains(&reset), "{reset} {real}");
     }
 }

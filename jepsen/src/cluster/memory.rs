@@ -58,12 +58,9 @@ mod tests {
     use crate::cluster::guard;
     use std::os::unix::process::ExitStatusExt;
 
+    #[needs::needs(root, cgroup_v1)]
     #[test]
     fn who_takes_more_than_its_group_has_is_killed() {
-        // No package brings such groups, so their lack fails no test.
-        if !lacks().is_empty() {
-            return;
-        }
         let group = Group::new(&guard::mark(), 1, 32 << 20).unwrap();
         let takes = |bytes: &str| {
             let mut dd = Command::new("dd");

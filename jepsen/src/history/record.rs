@@ -56,6 +56,12 @@ impl Recorder {
         self.recorded.lock().failure.as_ref().map(io::Error::to_string)
     }
 
+    /// The number of operations that have succeeded so far.
+    #[cfg(test)]
+    pub(crate) fn successes(&self) -> usize {
+        self.recorded.lock().history.events.iter().filter(|event| event.kind == Kind::Ok).count()
+    }
+
     /// What was recorded.
     pub fn finish(self) -> History {
         self.recorded.into_inner().history

@@ -1,5 +1,5 @@
 //! Workloads against real servers: one Redis, which is linearizable while it does not fail and loses
-//! what it has when it does; and one Talus, if `TALUS` names its binary.
+//! what it has when it does; and one Talus.
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 use super::clients::Load;
@@ -8,8 +8,8 @@ use crate::check::{Finding, Verdict};
 use crate::client::Client;
 use crate::client::seat::{Addresses, Service};
 use crate::history::{History, Kind, Recorder};
-use crate::missing;
 use crate::workload::{ROWS, Row, Workload};
+use needs::needs;
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -24,24 +24,20 @@ struct Server {
 }
 
 impl Server {
-    /// `None`, and why, if there is no such program.
-    fn start(program: &Path, port: u16, args: &dyn Fn(&Path) -> Vec<String>) -> Option<Self> {
+    fn start(program: &Path, port: u16, args: &dyn Fn(&Path) -> Vec<String>) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let mut command = Command::new(program);
         command.args(args(dir.path())).current_dir(dir.path());
         // What asks to stop when its standard input ends must have one.
         command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
-        let Ok(child) = command.spawn() else {
-            missing::skip(program.display());
-            return None;
-        };
+        let child = command.spawn().unwrap();
         let server = Self { child, port, _dir: dir };
         finals::converge(&server.addresses(), false).unwrap();
-        Some(server)
+        server
     }
 
     /// It keeps nothing on disk.
-    fn redis(port: u16) -> Option<Self> {
+    fn redis(port: u16) -> Self {
         let args = |_: &Path| {
             let args = format!("--port {port} --appendonly no --bind 127.0.0.1 --save");
             args.split(' ').map(str::to_owned).chain([String::new()]).collect()
@@ -49,11 +45,7 @@ impl Server {
         Self::start(Path::new("redis-server"), port, &args)
     }
 
-    fn talus() -> Option<Self> {
-        let Some(program) = std::env::var_os("TALUS") else {
-            missing::skip("a binary that TALUS names");
-            return None;
-        };
+    fn talus() -> Self {
         let port = free_port();
         let args = |dir: &Path| {
             let http = port + 1;
@@ -63,7 +55,7 @@ impl Server {
             let dir = dir.join("data").display().to_string();
             args.split(' ').map(str::to_owned).chain([dir]).collect()
         };
-        Self::start(Path::new(&program), port, &args)
+        Self::start(&crate::binary::talus(), port, &args)
     }
 
     /// Twice the same, so that there is somewhere to hop to.
@@ -101,7 +93,7 @@ fn seen(
     workload: &dyn Workload,
     addresses: &Addresses,
     digests: bool,
-    meanwhile: impl FnOnce(),
+    meanwhile: impl FnOnce(&Recorder),
 ) -> History {
     let recorder = Recorder::new(std::io::sink());
     let load = Load { addresses, workload, recorder: &recorder, seed: 7, rate: 100.0, lanes: 6 };
@@ -109,7 +101,7 @@ fn seen(
     let over = AtomicBool::new(false);
     std::thread::scope(|scope| {
         load.start(scope, || Ok(()), &over);
-        meanwhile();
+        meanwhile(&recorder);
         over.store(true, Ordering::SeqCst);
     });
     finals::ask(&load, digests, false).unwrap();
@@ -117,8 +109,19 @@ fn seen(
     recorder.finish()
 }
 
-fn a_while() {
-    std::thread::sleep(Duration::from_millis(1200));
+/// Waits for `more` successful operations. It does not panic on a timeout, which would leave the
+/// clients running; the caller's assertions on the history fail instead.
+fn await_successes(recorder: &Recorder, more: usize) {
+    let goal = recorder.successes() + more;
+    let reached = || (recorder.successes() > goal).then_some(()).ok_or(());
+    let _ = crate::wait::retry_for(Duration::from_secs(60), reached);
+}
+
+/// Long enough for keys and locks to expire, and for a history worth checking.
+fn a_while(recorder: &Recorder) {
+    let end = Instant::now() + Duration::from_millis(1200);
+    await_successes(recorder, 100);
+    std::thread::sleep(end.saturating_duration_since(Instant::now()));
 }
 
 /// But for digests, which need a second replica to be compared with.
@@ -146,9 +149,10 @@ fn are_valid_on(server: &Server, rows: &[&Row], digests: bool) {
     }
 }
 
+#[needs(redis)]
 #[test]
 fn every_workload_is_valid_on_a_redis_that_does_not_fail() {
-    let Some(server) = Server::redis(free_port()) else { return };
+    let server = Server::redis(free_port());
     let needs_talus = ["verify", "lease", "session", "bounded", "retries", "watch"];
     let rows: Vec<&Row> = ROWS.iter().filter(|row| !needs_talus.contains(&row.name)).collect();
     are_valid_on(&server, &rows, false);
@@ -156,38 +160,40 @@ fn every_workload_is_valid_on_a_redis_that_does_not_fail() {
 
 #[test]
 fn every_workload_is_valid_on_a_talus_that_does_not_fail() {
-    let Some(server) = Server::talus() else { return };
+    let server = Server::talus();
     let rows: Vec<&Row> = ROWS.iter().collect();
     are_valid_on(&server, &rows, true);
 }
 
+#[needs(redis)]
 #[test]
 fn a_redis_that_forgets_is_caught() {
     for name in ["set", "append", "append-lua", "register", "counter"] {
-        let Some(server) = Server::redis(free_port()) else { return };
+        let server = Server::redis(free_port());
         let (row, addresses, port) = (Row::named(name).unwrap(), server.addresses(), server.port);
         let mut servers = vec![server];
-        let history = seen(&*(row.make)(), &addresses, false, || {
-            a_while();
+        let history = seen(&*(row.make)(), &addresses, false, |recorder| {
+            a_while(recorder);
             servers.clear();
-            servers.extend(Server::redis(port));
-            a_while();
+            servers.push(Server::redis(port));
+            a_while(recorder);
         });
         let findings = row.check(&history, PATIENCE);
         assert_eq!(verdict(&findings), Verdict::Invalid, "{name}: {findings:#?}");
     }
 }
 
+#[needs(redis)]
 #[test]
 fn a_process_whose_outcome_is_unknown_never_comes_back() {
-    let Some(server) = Server::redis(free_port()) else { return };
+    let server = Server::redis(free_port());
     let (row, addresses, port) = (Row::named("counter").unwrap(), server.addresses(), server.port);
     let mut servers = vec![server];
-    let history = seen(&*(row.make)(), &addresses, false, || {
+    let history = seen(&*(row.make)(), &addresses, false, |recorder| {
         for _ in 0..3 {
-            std::thread::sleep(Duration::from_millis(300));
+            await_successes(recorder, 50);
             servers.clear();
-            servers.extend(Server::redis(port));
+            servers.push(Server::redis(port));
         }
     });
     let mut gone = std::collections::BTreeSet::new();
@@ -208,7 +214,7 @@ fn a_node_that_does_not_serve_is_told_after_a_while() {
     let begun = Instant::now();
     let problem = finals::converge_within(&addresses, false, Duration::from_millis(300));
     assert!(problem.unwrap_err().starts_with("node 1 does not serve: connect:"));
-    assert!(begun.elapsed() < Duration::from_secs(10));
+    assert!(begun.elapsed() >= Duration::from_millis(300));
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use super::*;
 
 const PORT: u16 = 7777;
+const PATIENCE: Duration = Duration::from_secs(60);
 
 /// This process is node 1; node 2 is a listener of the test.
 fn pair() -> (Proxies, TcpStream, TcpStream) {
@@ -12,7 +13,7 @@ fn pair() -> (Proxies, TcpStream, TcpStream) {
     let one = TcpStream::connect((proxies.advertised(2), PORT)).unwrap();
     let (two, _) = listener.accept().unwrap();
     for end in [&one, &two] {
-        end.set_read_timeout(Some(Duration::from_millis(300))).unwrap();
+        end.set_read_timeout(Some(PATIENCE)).unwrap();
     }
     (proxies, one, two)
 }
@@ -28,7 +29,9 @@ fn a_cut_has_a_direction_and_what_was_sent_comes_when_it_is_mended() {
     let (proxies, mut one, mut two) = pair();
     assert!(arrives(&mut one, &mut two) && arrives(&mut two, &mut one));
     proxies.apply(&Conditions { cut: vec![(1, 2)], ..Conditions::default() }).unwrap();
+    two.set_read_timeout(Some(Duration::from_millis(300))).unwrap();
     assert!(!arrives(&mut one, &mut two));
+    two.set_read_timeout(Some(PATIENCE)).unwrap();
     assert!(arrives(&mut two, &mut one));
     proxies.apply(&Conditions::default()).unwrap();
     assert!(two.read_exact(&mut [0]).is_ok(), "what was held back arrives");
@@ -45,14 +48,12 @@ fn nobody_connects_over_a_cut_link() {
     std::thread::sleep(Duration::from_millis(300));
     assert!(listener.accept().is_err());
     proxies.apply(&Conditions::default()).unwrap();
-    std::thread::sleep(Duration::from_millis(300));
-    assert!(listener.accept().is_ok());
+    crate::wait::retry_for(PATIENCE, || listener.accept()).unwrap();
 }
 
 #[test]
 fn a_slow_link_takes_its_time() {
     let (proxies, mut one, mut two) = pair();
-    two.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
     let slow = [(2, 10_000)].into_iter().collect();
     proxies.apply(&Conditions { slow, ..Conditions::default() }).unwrap();
     let begun = std::time::Instant::now();
