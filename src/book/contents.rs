@@ -2,14 +2,25 @@
 
 use super::{CommandLine, errors, reference};
 
+/// Separates the introduction of a reference page from its generated entries.
+pub const MARKER: &str = "<!-- The rest of this page is generated. Run the tests with UPDATE_SNAPSHOTS=1 to update it. -->";
+
 /// What a page is made of.
 pub struct Source {
     /// In the source tree.
     pub path: &'static str,
     /// What is written there.
     pub text: &'static str,
-    /// Prints the Markdown that follows it.
+    /// Generates the Markdown that follows [`MARKER`].
     pub printed: Option<fn(CommandLine) -> String>,
+}
+
+impl Source {
+    /// The handwritten text, and the entries generated from the current code.
+    pub fn parts(&self, command_line: CommandLine) -> (&'static str, String) {
+        let written = self.text.split_once(MARKER).map_or(self.text, |(written, _)| written);
+        (written, self.printed.map(|print| print(command_line)).unwrap_or_default())
+    }
 }
 
 macro_rules! page {
@@ -31,14 +42,15 @@ const README: Source =
 /// The parts of the book, with their pages.
 #[rustfmt::skip]
 pub const PARTS: &[(&str, &[Source])] = &[
-    ("Begin", &[
+    ("Getting started", &[
         README,
+        page!("guarantees"),
         page!("install"),
         page!("start"),
         page!("security"),
         page!("migrate"),
     ]),
-    ("Run", &[
+    ("Operations", &[
         page!("console"),
         page!("monitoring"),
         page!("grow"),
@@ -47,20 +59,20 @@ pub const PARTS: &[(&str, &[Source])] = &[
         page!("backup"),
         page!("tune"),
     ]),
-    ("Repair", &[
+    ("Runbooks", &[
         page!("troubleshoot"),
         page!("lose-a-node"),
         page!("replace-a-disk"),
         page!("lose-the-quorum"),
         page!("restore"),
     ]),
-    ("Build on it", &[
+    ("Application development", &[
         page!("clients"),
         page!("differences"),
         page!("changes"),
         page!("export"),
     ]),
-    ("Look up", &[
+    ("Reference", &[
         page!("commands", Some(|_| reference::commands())),
         page!("errors", Some(|_| errors::all())),
         page!("settings", Some(|_| reference::settings())),

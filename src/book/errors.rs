@@ -23,94 +23,113 @@ const fn refusal(code: &'static str, meaning: &'static str, advice: &'static str
 pub const OF_THE_CLUSTER: &[Kind] = &[
     Kind {
         code: "UNCERTAIN",
-        meaning: "The write was handed to the log, and its outcome is not known: there was no answer within \
-            `raft.write_timeout_ms`, or the answer was too large to be kept over a change of leader (more than \
-            16 MiB for the writes that travel together).",
-        written: "**Perhaps**, and it may yet happen.",
-        advice: "Read, then decide. A [numbered write](clients.md#retries-that-apply-once) is simply sent again.",
+        meaning: "The write was submitted to the Raft log, but its outcome is unknown. No result arrived within \
+            `raft.write_timeout_ms`, the replies were too large to retain across a leader change (more than 16 \
+            MiB per batch of writes), or a cross-shard write succeeded in only some shards.",
+        written: "**Unknown.** The write may also be applied later.",
+        advice: "Read the affected keys before you retry. A [numbered write](clients.md#retries-that-apply-once) \
+            is safe to retry.",
     },
-    refusal("CLUSTERDOWN",
-        "There is no leader with a quorum, or none confirmed a read within `raft.read_timeout_ms`; or this node \
-            serves nobody, and the text says why.",
-        "Try again, at another node if you can. If it lasts, [find out why](troubleshoot.md)."),
-    refusal("BUSY",
-        "Too much is waiting; the text says what. Also: a script has run for longer than `limits.script_busy_ms`, \
-            or too many wrong passwords came from this address.",
-        "Slow down, and try again."),
+    refusal("CLUSTERDOWN", "No leader has a quorum, no leader confirmed a read within `raft.read_timeout_ms`, or \
+            this node is out of service. The message gives the cause.",
+        "Retry, on another node if possible. If the error persists, see [Troubleshooting](troubleshoot.md)."),
+    refusal("BUSY", "The queue or buffer that the message names is full, a script has run for longer than \
+            `limits.script_busy_ms`, or too many authentication attempts from this address have failed.",
+        "Reduce the request rate, and retry with backoff."),
     refusal("MISCONF", "The disk is full. Reads and deletions still work.",
-        "Delete keys, or [make room](troubleshoot.md#a-disk-is-full)."),
-    refusal("OOM",
-        "The data is larger than `storage.data_bytes_max`, or there is no room for more scripts or functions.",
-        "Delete some, raise the limit, or [have keys evicted](tune.md#use-it-as-a-cache)."),
-    refusal("NOREPLICAS", "Fewer members than `raft.replicas_min` have answered the leader lately.",
-        "[Bring them back](lose-a-node.md), or lower the setting."),
-    refusal("READONLY", "A [migration](migrate.md) is running.", "Write to its source until the cut-over."),
-    refusal("LOADING", "This node has just joined, and does not have the users of its cluster yet.",
-        "Try again."),
-    refusal("MOVED", "`server.routing` is `redirect`, and another node leads.",
-        "Use a client for Redis Cluster, or set it to `forward`."),
-    refusal("CROSSSLOT", "`server.routing` is `redirect`, and the keys are in different slots.",
-        "Give them the same `{hash tag}`, or set it to `forward`."),
+        "Delete keys or [free disk space](troubleshoot.md#a-disk-is-full)."),
+    refusal("OOM", "The data size exceeds `storage.data_bytes_max`, or the stored scripts or functions have \
+            reached their size limit.",
+        "Delete keys, raise the setting or [enable eviction](tune.md#use-it-as-a-cache). For scripts and \
+            functions, delete those that you no longer use."),
+    refusal("NOREPLICAS", "Fewer than `raft.replicas_min` members have responded to the leader recently.",
+        "[Restart or replace the unreachable members](lose-a-node.md), or lower the setting."),
+    refusal("READONLY", "A [live migration](migrate.md) is in progress.",
+        "Write to the source server until the cutover."),
+    refusal("LOADING", "This node is joining a cluster and has not yet received the ACL users.",
+        "Retry after a short delay."),
+    refusal("MOVED", "`server.routing` is `redirect`, and another node is the leader for the key's hash slot.",
+        "Use a Redis Cluster client, or set `server.routing` to `forward`."),
+    refusal("CROSSSLOT", "A request that must be atomic [spans several \
+            shards](guarantees.md#cross-shard-commands), or `server.routing` is `redirect` and the keys are in \
+            different hash slots.",
+        "Give the keys the same `{hash tag}`. If they are in the same shard, you can instead set \
+            `server.routing` to `forward`."),
     Kind {
         code: "TRYAGAIN",
-        meaning: "A user, a function or a key of `MIGRATE` changed while the request was on its way.",
-        written: "No; but the target of `MIGRATE` has the older value.",
-        advice: "Send it again.",
+        meaning: "While the request was in flight, its shard was split, or an ACL user, a function or a key of \
+            `MIGRATE` changed.",
+        written: "No. After `MIGRATE`, the target server holds the older value.",
+        advice: "Retry the request.",
     },
-    refusal("UNBLOCKED", "A wait was ended by `CLIENT UNBLOCK`, or that of `WAIT` by a change of leader.",
-        "Wait again. The writes before a `WAIT` stand."),
+    refusal("UNBLOCKED", "`CLIENT UNBLOCK` interrupted a blocking command, or a leader change interrupted \
+            `WAIT`.",
+        "Repeat the command. Writes that were acknowledged before `WAIT` remain committed."),
     Kind {
         code: "NOSESSION",
-        meaning: "The session of a numbered write is unknown, or was evicted.",
-        written: "Not by this attempt; **perhaps** by an earlier one.",
-        advice: "Read, then decide; and open a new session.",
+        meaning: "The session of a numbered write is unknown or was evicted.",
+        written: "Not by this attempt, but **possibly** by an earlier one.",
+        advice: "Open a new session, and read the affected keys before you retry.",
     },
     Kind {
         code: "NOANSWER",
-        meaning: "A numbered write was repeated too late: its answer is not kept.",
-        written: "Not by this attempt; **perhaps** by an earlier one.",
-        advice: "Read, then decide.",
+        meaning: "A numbered write was retried, but its reply is no longer stored.",
+        written: "Not by this attempt, but **possibly** by an earlier one.",
+        advice: "Read the affected keys before you send the write with a new number.",
     },
-    refusal("NOTKEPT", "The [change feed](changes.md) does not reach back to this cursor.",
-        "Take an export, and watch from its log index."),
-    refusal("NOMASTERLINK", "A Redis wants to follow this node, which cannot send it the data now.",
-        "Nothing: it tries again. The text has the cause."),
-    refusal("NOQUORUM", "`SENTINEL CKQUORUM` finds too few voters for an election.",
-        "See [Lose the quorum](lose-the-quorum.md)."),
-    refusal("NOGOODSLAVE", "`SENTINEL FAILOVER` finds no voter to hand over to.",
-        "Look at `talus cluster status`, and at `node.priority`."),
+    refusal("NOTKEPT", "The cursor is older than the history that the [change feed](changes.md) retains.",
+        "Take an export, and resume the feed from the log index of that export."),
+    refusal("NOMASTERLINK", "A Redis replica requested a synchronization that this node cannot provide at \
+            present.",
+        "The replica retries automatically. If the error persists, fix the cause that the message gives."),
+    refusal("NOQUORUM", "`SENTINEL CKQUORUM` found too few reachable voters to elect a leader.",
+        "Follow the [quorum loss runbook](lose-the-quorum.md)."),
+    refusal("NOGOODSLAVE", "`SENTINEL FAILOVER` found no voter that can take over leadership.",
+        "Check `talus cluster status` and the `node.priority` of each voter."),
 ];
 
 /// Errors that depend on the request, or on who sends it.
 #[rustfmt::skip]
 pub const OF_THE_REQUEST: &[Kind] = &[
-    refusal("ERR",
-        "Anything else, in Redis's words. Talus adds `the request takes more than … steps of work`, and \
-            `needs feature level` during an [upgrade](upgrade.md).",
-        "Correct the request. If it takes too much work, ask for less at a time, or raise the limit that it names."),
-    refusal("WRONGTYPE", "The key holds another type.", "`TYPE` tells which."),
-    refusal("EXECABORT", "A command of the transaction was refused before it ran, or `EXEC` itself was.",
-        "Go by that first error, and begin again with `MULTI`."),
-    refusal("NOAUTH", "The connection has not logged in.", "Send `AUTH`."),
-    refusal("WRONGPASS", "Name or password is wrong, or the user is disabled.", "`ACL LOG` lists the attempts."),
-    refusal("NOPERM", "The user may not use this command, key or channel.", "`ACL GETUSER` shows what it may."),
-    refusal("DENIED", "No password is set, so only this machine is served (`server.protected_mode`).",
+    refusal("ERR", "This is the generic error, and its messages follow those of Redis. Talus also returns it \
+            when a request exceeds a [limit](guarantees.md#limits), such as the work budget, or needs a higher \
+            feature level during an [upgrade](upgrade.md).",
+        "Correct the request. If it exceeds a limit, divide it into smaller requests or raise the setting that \
+            the message names."),
+    refusal("WRONGTYPE", "The key holds a type that the command does not support.",
+        "Check the key with `TYPE`."),
+    refusal("EXECABORT", "The transaction was discarded because a queued command, or `EXEC` itself, was \
+            rejected.",
+        "Fix the cause of the first error, and restart the transaction with `MULTI`."),
+    refusal("NOAUTH", "The connection is not authenticated.",
+        "Send `AUTH`."),
+    refusal("WRONGPASS", "The user name or password is wrong, or the user is disabled.",
+        "Check the credentials. `ACL LOG` lists the failed attempts."),
+    refusal("NOPERM", "The user has no permission for this command, key or channel.",
+        "Check the user's permissions with `ACL GETUSER`."),
+    refusal("DENIED", "No password is set, so `server.protected_mode` allows only local connections.",
         "[Set a password](security.md)."),
-    refusal("NOPROTO", "`HELLO` names a version of the protocol that does not exist.", "Ask for 2 or 3."),
-    refusal("NOSCRIPT", "No script has this digest.", "Send the source, by `EVAL` or `SCRIPT LOAD`."),
-    refusal("NOTBUSY", "This node runs no script that could be killed.",
-        "Nothing: one that writes is ended by `limits.request_steps_max`."),
-    refusal("BUSYKEY", "`RESTORE` finds the key there already.", "Add `REPLACE`, or choose another key."),
-    refusal("BUSYGROUP", "The stream has this consumer group already.", "Use it."),
-    refusal("NOGROUP", "There is no such stream or consumer group.", "Make it by `XGROUP CREATE`."),
-    refusal("INVALIDOBJ", "The string begins like a HyperLogLog, but is not a valid one.",
-        "Delete it, and find who writes it as a string."),
-    refusal("TESTFAILED", "`PFSELFTEST` has found a wrong estimate.", "Report it: that is a bug."),
+    refusal("NOPROTO", "`HELLO` requested an unsupported protocol version.",
+        "Request version 2 or 3."),
+    refusal("NOSCRIPT", "No stored script has this SHA-1 digest.",
+        "Send the source with `EVAL` or `SCRIPT LOAD`."),
+    refusal("NOTBUSY", "This node is not running a script that can be killed.",
+        "No action is needed. A script that writes is stopped when it exceeds `limits.request_steps_max`."),
+    refusal("BUSYKEY", "The target key of `RESTORE` already exists.",
+        "Add `REPLACE`, or choose another key."),
+    refusal("BUSYGROUP", "The stream already has a consumer group with this name.",
+        "Use the existing group, or choose another name."),
+    refusal("NOGROUP", "The stream or consumer group does not exist.",
+        "Create it with `XGROUP CREATE`."),
+    refusal("INVALIDOBJ", "The string has a HyperLogLog header, but its content is invalid.",
+        "Delete the key, and check whether a client modifies it with string commands."),
+    refusal("TESTFAILED", "`PFSELFTEST` found an incorrect estimate.",
+        "Report this as a bug."),
     Kind {
         code: "IOERR",
-        meaning: "`MIGRATE` did not reach its target, or got no answer in time.",
-        written: "Not here; **perhaps** at the target.",
-        advice: "Send it again with `REPLACE`.",
+        meaning: "`MIGRATE` could not reach the target server, or timed out while waiting for its reply.",
+        written: "Not in this cluster, but **possibly** on the target server.",
+        advice: "Retry with `REPLACE`.",
     },
 ];
 
@@ -119,20 +138,18 @@ pub fn all() -> String {
     let kinds = |kinds: &[Kind]| String::from_iter(kinds.iter().map(Kind::entry));
     let (cluster, request) = (kinds(OF_THE_CLUSTER), kinds(OF_THE_REQUEST));
     let http = String::from_iter(Code::ALL.iter().map(http_entry));
-    format!(
-        "## From the cluster\n\n{cluster}## From the request\n\n{request}## Over HTTP\n\n{http}"
-    )
+    format!("## Cluster errors\n\n{cluster}## Request errors\n\n{request}## HTTP errors\n\n{http}")
 }
 
 impl Kind {
     fn entry(&self) -> String {
         let Self { code, meaning, written, advice } = self;
-        format!("### `-{code}`\n\n{meaning}\n\n- Was it written? {written}\n- {advice}\n\n")
+        format!("### `-{code}`\n\n{meaning}\n\n- Write applied: {written}\n- Action: {advice}\n\n")
     }
 }
 
 fn http_entry(code: &Code) -> String {
     let (status, name) = (code.status().as_u16(), serde_json::json!(code));
     let (name, (meaning, advice)) = (name.as_str().unwrap_or_default(), code.explained());
-    format!("### {status} `{name}`\n\n{meaning} {advice}\n\n")
+    format!("### {status} `{name}`\n\n{} {advice}\n\n", meaning.trim())
 }

@@ -50,7 +50,7 @@ impl<'a> Book<'a> {
         // Links do not nest. This closes the one that is open.
         let mut closing = None;
         let markup = |html: String| Event::InlineHtml(html.into());
-        let events = page.events.iter().cloned().flat_map(|event| match event {
+        let events = without_images(&page.events).cloned().flat_map(|event| match event {
             Event::Start(Tag::Link { dest_url, .. }) => {
                 let (open, close) = self.link(page, &dest_url);
                 closing = Some(close);
@@ -87,6 +87,14 @@ impl<'a> Book<'a> {
             None => (format!("<abbr title=\"{} in the source tree\">", escape(&path)), "</abbr>"),
         }
     }
+}
+
+/// The book consists of text files, so it omits images together with their alternative text.
+fn without_images<'a>(events: &'a [Event<'static>]) -> impl Iterator<Item = &'a Event<'static>> {
+    let is_edge = |event: &Event<'_>| {
+        matches!(event, Event::Start(Tag::Image { .. }) | Event::End(TagEnd::Image))
+    };
+    events.split(is_edge).step_by(2).flatten()
 }
 
 /// A page in the navigation; the current one with its sections.

@@ -2,6 +2,7 @@
 //!
 //! `contents` lists the pages, `page` reads the Markdown of one, `html` writes it, and `serve` hands
 //! it out. `reference` and `errors` continue some pages with what the tables of the code say.
+//! A test keeps a copy of those entries in `docs/`, so that they can be read in the repository.
 //!
 //! Invariants
 //! * The book is the same at every node: it tells nothing of settings, environment or data, so it is
@@ -41,8 +42,8 @@ pub fn files(command_line: CommandLine) -> BTreeMap<String, String> {
 
 fn pages(command_line: CommandLine) -> Vec<Page> {
     let read = |part, source: &contents::Source| {
-        let printed = source.printed.map(|print| print(command_line)).unwrap_or_default();
-        Page::read(part, source.path, &format!("{}\n{printed}", source.text))
+        let (written, generated) = source.parts(command_line);
+        Page::read(part, source.path, &format!("{written}\n{generated}"))
     };
     PARTS.iter().flat_map(|(part, sources)| sources.iter().map(|it| read(part, it))).collect()
 }

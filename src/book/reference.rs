@@ -35,7 +35,7 @@ fn command(row: &Command) -> String {
         docs.deprecated.map(|(since, instead)| {
             format!("**deprecated** since {since}: use {}", instead.replace("`!", "`"))
         }),
-        Some(format!("cost: {}", docs.complexity.replace('*', "\\*"))),
+        Some(format!("complexity: {}", docs.complexity.replace('*', "\\*"))),
         Some(format!("ACL: {categories}")),
     ];
     let (syntax, summary, facts) = (untyped(docs.syntax), docs.summary, line(facts));
@@ -58,7 +58,7 @@ fn untyped(syntax: &str) -> String {
 pub fn settings() -> String {
     let section = |(name, about): &(&str, &str)| {
         let rows = SETTINGS.iter().filter(|row| row.section == *name);
-        format!("## [{name}]\n\n{about}\n\n{}", String::from_iter(rows.map(setting)))
+        format!("## [{name}]\n\n{}\n\n{}", prose(about), String::from_iter(rows.map(setting)))
     };
     SECTIONS.iter().map(section).collect()
 }
@@ -69,12 +69,12 @@ fn setting(row: &Setting) -> String {
         Some(format!("Default: {default}")),
         row.memory_share.map(|parts| format!("by default at most 1/{parts} of memory")),
         row.disk_share.map(|parts| format!("by default at most 1/{parts} of the disk")),
-        row.bounds.map(|(min, max)| format!("from {min} to {max}")),
+        row.bounds.map(|(min, max)| format!("range: {min} to {max}")),
         row.flag.map(|flag| format!("option `--{}`", flag.name)),
-        row.redis_name.map(|name| format!("in Redis `{name}`")),
-        Some(if row.is_live { "**live**" } else { "needs a restart" }.into()),
+        row.redis_name.map(|name| format!("Redis name `{name}`")),
+        Some(if row.is_live { "**live**" } else { "requires a restart" }.into()),
     ]);
-    format!("### `{}`\n\n{}\\\n{facts}\n\n", row.path(), row.doc.trim())
+    format!("### `{}`\n\n{}\\\n{facts}\n\n", row.path(), prose(row.doc))
 }
 
 /// Every metric, by name.
@@ -85,9 +85,9 @@ pub fn metrics() -> String {
 }
 
 fn metric(family: &Family) -> String {
-    let labels = (!family.labels.is_empty()).then(|| format!("by {}", codes(family.labels)));
+    let labels = (!family.labels.is_empty()).then(|| format!("labels: {}", codes(family.labels)));
     let facts = line([Some(family.kind.as_str().into()), labels]);
-    format!("### `{}`\n\n{}\\\n{facts}\n\n", family.full_name(), family.help.trim())
+    format!("### `{}`\n\n{}\\\n{facts}\n\n", family.full_name(), prose(family.help))
 }
 
 /// Every subcommand with its options. Not clap's own help: that shows the values of variables.
@@ -101,20 +101,25 @@ pub fn command_line(command_line: CommandLine) -> String {
 fn verb(level: &str, above: &str, command: &clap::Command, inherited: &str) -> String {
     let name = format!("{above} {}", command.get_name());
     let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+    let about = about.trim_end_matches('.');
     let usage = command.clone().bin_name(&name).render_usage();
     let args = || command.get_arguments().filter(|arg| !arg.is_hide_set());
     let options = String::from_iter(args().map(option));
+    let gap = if options.is_empty() { "" } else { "\n" };
     let passed_on = match args().any(Arg::is_global_set) {
         true => {
             let global = args().filter(|arg| arg.is_global_set()).filter_map(Arg::get_long);
-            format!("From `{name}`: {}.", codes(global.map(|long| format!("--{long}"))))
+            format!(
+                "Options inherited from `{name}`: {}.\n\n",
+                codes(global.map(|long| format!("--{long}")))
+            )
         }
         false => inherited.into(),
     };
     let below =
         String::from_iter(command.get_subcommands().map(|it| verb("###", &name, it, &passed_on)));
     format!(
-        "{level} `{name}`\n\n{about}.\n\n```text\n{usage}\n```\n\n{options}\n{inherited}\n\n{below}"
+        "{level} `{name}`\n\n{about}.\n\n```text\n{usage}\n```\n\n{options}{gap}{inherited}{below}"
     )
 }
 
@@ -130,9 +135,14 @@ fn option(arg: &Arg) -> String {
         (!choices.is_empty())
             .then(|| format!("one of {}", codes(choices.iter().map(|it| it.get_name())))),
         default.map(|default| format!("default `{}`", default.display())),
-        arg.get_env().map(|variable| format!("variable `{}`", variable.display())),
+        arg.get_env().map(|variable| format!("environment variable `{}`", variable.display())),
     ]);
-    format!("- `{}` {facts}\n", name.join(if arg.is_require_equals_set() { "=" } else { " " }))
+    format!("- `{}`: {facts}\n", name.join(if arg.is_require_equals_set() { "=" } else { " " }))
+}
+
+/// A doc comment as one line.
+fn prose(comment: &str) -> String {
+    Vec::from_iter(comment.split_whitespace()).join(" ")
 }
 
 /// Those of some facts that there are.

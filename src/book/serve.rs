@@ -35,7 +35,8 @@ async fn file(
     let files = made.map_err(|error| Refusal::new(Code::Fault, error.to_string()))?;
     let name = uri.path().rsplit('/').next().filter(|name| !name.is_empty()).unwrap_or(INDEX);
     let text = files.get(name).ok_or_else(|| {
-        Refusal::new(Code::NotFound, format!("there is no page {name}")).help("/docs/ lists them")
+        Refusal::new(Code::NotFound, format!("documentation page {name} does not exist"))
+            .help("open /docs/ for the list of pages")
     })?;
     let kind = if name == STYLE { "text/css" } else { "text/html; charset=utf-8" };
     let headers = [

@@ -1,11 +1,12 @@
 //! That the book is whole, and that what it names exists.
 
 use std::collections::BTreeSet;
-use std::fs::{read_dir, read_to_string};
+use std::fs::{read_dir, read_to_string, write};
 use std::path::{Path, PathBuf};
 
 use pulldown_cmark::{Event, Tag};
 
+use super::contents::MARKER;
 use super::errors::{OF_THE_CLUSTER, OF_THE_REQUEST};
 use super::*;
 use crate::cli::command;
@@ -20,6 +21,8 @@ fn files_below(dir: &Path) -> Vec<PathBuf> {
 fn every_page_of_docs_is_in_the_book() {
     let pages = pages(command);
     let mut lacking = files_below(Path::new("docs"));
+    lacking
+        .retain(|path| path.extension() == Some("md".as_ref()) && !path.starts_with("docs/design"));
     lacking.retain(|path| pages.iter().all(|page| path != page.path));
     assert!(lacking.is_empty(), "add to src/book/contents.rs: {lacking:?}");
 }
@@ -36,9 +39,9 @@ fn every_link_leads_somewhere() {
         }
     };
     let broken = found(&pages, |page, event| match event {
-        Event::Start(Tag::Link { dest_url, .. }) => !page.target(dest_url).is_none_or(is_there),
-        // None would be served.
-        Event::Start(Tag::Image { .. }) => true,
+        Event::Start(Tag::Link { dest_url, .. } | Tag::Image { dest_url, .. }) => {
+            !page.target(dest_url).is_none_or(is_there)
+        }
         _ => false,
     });
     assert!(broken.is_empty(), "{broken:#?}");
@@ -86,13 +89,36 @@ fn links_terms_and_headings_become_html() {
 }
 
 #[test]
+fn images_are_omitted() {
+    let pages = [Page::read("", "README.md", "one ![a *b*](a.png)two ![](b.png)three")];
+    let html = html::Book::of(&pages).print(&pages[0]);
+    assert!(html.contains("<p>one two three</p>"), "{html}");
+}
+
+#[test]
+fn the_reference_pages_are_current() {
+    let sources = PARTS.iter().flat_map(|(_, sources)| *sources);
+    for source in sources.filter(|source| source.printed.is_some()) {
+        let (path, (written, generated)) = (source.path, source.parts(command));
+        assert!(source.text.contains(MARKER), "{path} lacks the line {MARKER}");
+        let lines = generated.trim_end().lines().flat_map(|line| [line.trim_end(), "\n"]);
+        let page = format!("{written}{MARKER}\n\n{}", String::from_iter(lines));
+        if read_to_string(path).unwrap() != page {
+            let may_update = std::env::var_os("UPDATE_SNAPSHOTS").is_some();
+            assert!(may_update, "{path} is out of date: run this test with UPDATE_SNAPSHOTS=1");
+            write(path, page).unwrap();
+        }
+    }
+}
+
+#[test]
 fn the_reference_has_what_the_tables_say() {
     let files = files(command);
     for (file, part) in [
         ("commands.html", "GETEX key [EX seconds | PX milliseconds"),
         ("commands.html", "<code>CLIENT LIST</code>"),
         ("commands.html", "<code>@write</code> <code>@string</code> <code>@fast</code>"),
-        ("settings.html", "in Redis <code>maxclients</code> · <strong>live</strong>"),
+        ("settings.html", "Redis name <code>maxclients</code> · <strong>live</strong>"),
         ("metrics.html", "<code>talus_diverged</code>"),
         ("errors.html", "409 <code>would_break</code>"),
         ("command-line.html", "talus cluster remove [OPTIONS] &lt;MEMBER&gt;"),

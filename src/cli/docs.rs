@@ -9,7 +9,7 @@ use talus_admin::failure::Failure;
 
 #[derive(Args)]
 pub struct Docs {
-    /// Where the files go
+    /// Output directory; created if it does not exist
     dir: PathBuf,
 }
 
