@@ -3,19 +3,21 @@
 //! A cluster that answers nothing never answers wrongly, so silence is judged as well. Jepsen found in
 //! RedisRaft healthy nodes that refused for ever (#21) and failovers that ended in nothing (#14).
 //!
-//! * `not-serving`: a node gave no ok answer within [`RECOVERY_MAX`] after everything was healed, which
+//! * `not-serving`: a node gave no answer within [`RECOVERY_MAX`] after everything was healed, which
 //!   is when nothing is wrong any more and every process runs. For a node that had to begin anew the
 //!   time begins when it is [`READMITTED`].
 //! * `unavailable`: in liveness mode, where a majority always stays whole, nobody gave one for longer
 //!   than that, at any time from the first fault to the healing. A further fault that begins starts the
 //!   time anew; one that ends does not, as it makes more whole and not less.
-//! * `refused`: an error although no fault was installed and [`WARM_UP`] was over. One that begins with
-//!   [`UNMET`] is none: there an operation's own condition did not hold.
+//! * `refused`: an error although no fault was installed and [`WARM_UP`] was over.
+//!
+//! An answer is a success, or a failure of the operation's own condition: a held lock, a compare-and-set mismatch, an aborted
+//! `WATCH`, insufficient funds. A history records these as `fail` without an error, or with one that begins with [`UNMET`].
 //!
 //! Nobody can be judged who was not asked in the first half of the time; a question that was open then
 //! counts.
 //!
-//! For how long nothing succeeded during each fault is a figure, not a judgement.
+//! For how long nothing was answered during each fault is a figure, not a judgement.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,7 +26,7 @@ use serde_json::{Value as Json, json};
 
 use super::faults::{self, Fault};
 use super::{Case, Finding, quantiles};
-use crate::history::{Event, History, Kind, Operation, Value};
+use crate::history::{Event, History, Operation, Value};
 
 /// So soon everything that is whole has to serve again.
 pub const RECOVERY_MAX: Duration = Duration::from_secs(5);
@@ -59,7 +61,7 @@ pub fn check(history: &History, nodes: u32, liveness: bool) -> Finding {
             run.serves(heal.map_or(run.last, |heal| heal.time), case);
         }
         case.figure("operations", run.operations.len());
-        case.figure("ok", run.answered.len());
+        case.figure("ok", run.operations.iter().filter_map(Operation::done).count());
         case.figure("faults", run.faults.len());
         case.figure("unavailable_ms", run.unavailable());
         Ok(())
@@ -68,7 +70,7 @@ pub fn check(history: &History, nodes: u32, liveness: bool) -> Finding {
 
 struct Run<'a> {
     operations: Vec<Operation<'a>>,
-    /// When ok answers came, in order.
+    /// When answers came, in order.
     answered: Vec<u64>,
     faults: Vec<Fault<'a>>,
     first: u64,
@@ -82,7 +84,7 @@ pub(super) fn nanoseconds(duration: Duration) -> u64 {
 impl<'a> Run<'a> {
     fn of(history: &'a History) -> Self {
         let operations = history.operations();
-        let done = operations.iter().filter_map(Operation::done);
+        let done = operations.iter().filter_map(Operation::answer);
         let mut answered: Vec<u64> = done.map(|event| event.time).collect();
         answered.sort_unstable();
         let time = |event: Option<&Event>| event.map_or(0, |event| event.time);
@@ -95,7 +97,7 @@ impl<'a> Run<'a> {
         let within = |event: &Event| (from..=to).contains(&event.time);
         let mut tried = Tried::No;
         for operation in self.operations.iter().filter(|operation| on(operation)) {
-            if operation.done().is_some_and(within) {
+            if operation.answer().is_some_and(within) {
                 return Tried::Answered;
             }
             if is_asked(operation, from) {
@@ -113,9 +115,8 @@ impl<'a> Run<'a> {
             Tried::Answered => {}
             Tried::InVain if self.last >= until => {
                 let (f, at) = (&whole.f, whole.index);
-                let what = format!(
-                    "node {node} gave no ok answer within {RECOVERY_MAX:?} after {f} at {at}"
-                );
+                let what =
+                    format!("node {node} gave no answer within {RECOVERY_MAX:?} after {f} at {at}");
                 case.accuse("not-serving", &[at], what);
             }
             Tried::InVain => case.doubt(format!("the run ended before node {node} had to serve")),
@@ -133,11 +134,11 @@ impl<'a> Run<'a> {
     fn quiet(&self, case: &mut Case) {
         let warm = self.first + nanoseconds(WARM_UP);
         for operation in self.operations.iter().filter(|one| one.invoked.time >= warm) {
-            let Some(completed) = operation.completed.filter(|event| event.kind != Kind::Ok) else {
+            let Some(completed) = operation.completed.filter(|_| operation.answer().is_none())
+            else {
                 continue;
             };
-            if let Some(error) = completed.error.as_ref().filter(|error| !error.starts_with(UNMET))
-            {
+            if let Some(error) = &completed.error {
                 let (f, at) = (&completed.f, completed.index);
                 let what = format!("{f} got {error:?} at {at}, though there was no fault");
                 case.accuse("refused", &[operation.start(), at], what);
@@ -162,7 +163,7 @@ impl<'a> Run<'a> {
     /// When those were answered that were asked for in this time: others may have been on their way.
     fn answered_of(&self, from: u64, to: u64) -> Vec<u64> {
         let asked = self.operations.iter().filter(|operation| operation.invoked.time >= from);
-        let done = asked.filter_map(Operation::done).map(|event| event.time);
+        let done = asked.filter_map(Operation::answer).map(|event| event.time);
         let mut answered: Vec<u64> = done.filter(|time| *time < to).collect();
         answered.sort_unstable();
         answered
@@ -178,11 +179,11 @@ impl<'a> Run<'a> {
         case.accuse(
             "unavailable",
             &[at],
-            format!("nothing succeeded for {silence:.1?} after {name} at {at}"),
+            format!("nothing was answered for {silence:.1?} after {name} at {at}"),
         );
     }
 
-    /// The longest time without an ok answer in each fault, by the name of the fault.
+    /// The longest time without an answer in each fault, by the name of the fault.
     fn unavailable(&self) -> Json {
         let mut longest: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
         for fault in &self.faults {

@@ -118,8 +118,8 @@ fn successes(operations: &[Operation<'_>], wanted: u64, case: &mut Case) {
 }
 
 fn nodes(operations: &[Operation<'_>], nodes: u32, case: &mut Case) {
-    let ok = operations.iter().filter(|operation| operation.ok().is_some());
-    let answered: BTreeSet<u32> = ok.filter_map(|operation| operation.invoked.node).collect();
+    let served = operations.iter().filter(|operation| operation.answer().is_some());
+    let answered: BTreeSet<u32> = served.filter_map(|operation| operation.invoked.node).collect();
     for node in (1..=nodes).filter(|node| !answered.contains(node)) {
         case.doubt(format!("node {node} never answered"));
     }

@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use super::availability::UNMET;
 use crate::history::{Event, History, Kind, Operation, Value};
 
 /// An operation whose value has not the shape that its `f` demands; nothing can be said of it.
@@ -31,6 +32,15 @@ impl<'a> Operation<'a> {
     /// Its completion, if it is ok.
     pub(super) fn done(&self) -> Option<&'a Event> {
         self.completed.filter(|event| event.kind == Kind::Ok)
+    }
+
+    /// Its completion, if that proves that the node served it: a success, or an unmet condition such as a held lock.
+    pub(super) fn answer(&self) -> Option<&'a Event> {
+        let is_marked_unmet = |event: &Event| {
+            event.kind == Kind::Fail && event.error.as_ref().is_some_and(|it| it.starts_with(UNMET))
+        };
+        self.completed
+            .filter(|event| event.kind == Kind::Ok || self.is_unmet() || is_marked_unmet(event))
     }
 
     /// Whether it may have had an effect.
