@@ -10,11 +10,12 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use resp::Reply;
 use storage::{Store, View, slot_of};
+use talus_server::Replica;
 use tokio::time::sleep;
 
 use crate::history::{Action, History, SharedHistory};
 use crate::journal::note;
-use crate::parts::{Parts, Replica};
+use crate::parts::Parts;
 use crate::power;
 
 /// Lists, in pairs that transactions append to.
@@ -46,7 +47,8 @@ impl Client {
     pub async fn run(mut self) {
         while !self.history.lock().is_over() {
             match self.rng.random_range(0..10) {
-                0..=5 => self.write().await,
+                0..=4 => self.write(1).await,
+                5 => self.write(2).await,
                 _ => self.read().await,
             }
             let pause = self.rng.random_range(0..=self.pause_ms);
@@ -54,21 +56,35 @@ impl Client {
         }
     }
 
-    async fn write(&mut self) {
-        let action = self.action();
-        let id = self.history.lock().begin(self.parts.boot.node, action.clone());
-        let Some(item) = self.item(&action, id).await else {
-            return self.history.lock().refused(id);
-        };
-        let answer = self.parts.write(&item).await;
+    /// Sends a pipeline of `count` writes, which may belong to different shards.
+    async fn write(&mut self, count: usize) {
+        let (mut ids, mut items) = (Vec::new(), Vec::new());
+        for _ in 0..count {
+            let action = self.action();
+            let id = self.history.lock().begin(self.parts.boot.node, action.clone());
+            match self.item(&action, id).await {
+                Some(item) => {
+                    ids.push(id);
+                    items.push(item);
+                }
+                None => self.history.lock().refused(id),
+            }
+        }
+        if items.is_empty() {
+            return;
+        }
+        let answers = self.parts.shards.write(&items, None).await;
         if !power::is_on() {
             return; // Nobody hears it.
         }
+        assert_eq!(answers.len(), ids.len(), "one reply for each write");
         let mut history = self.history.lock();
-        match numbers(answer) {
-            Ok(numbers) => history.done(id, &numbers),
-            Err(text) if text.starts_with("UNCERTAIN") => history.unknown(id),
-            Err(_) => history.refused(id),
+        for (id, answer) in ids.into_iter().zip(answers) {
+            match numbers(answer) {
+                Ok(numbers) => history.done(id, &numbers),
+                Err(text) if text.starts_with("UNCERTAIN") => history.unknown(id),
+                Err(_) => history.refused(id),
+            }
         }
     }
 
@@ -117,7 +133,7 @@ impl Client {
 
     /// The latest state that has a key, if this node has a replica of that.
     async fn state_with(&self, key: &str) -> Option<Arc<Store>> {
-        let replica = self.parts.replica(self.parts.shard_of(slot_of(key.as_bytes())))?;
+        let replica = self.parts.shards.route_of(slot_of(key.as_bytes())).replica()?;
         latest(&replica).await.filter(|store| has(store, key))
     }
 
@@ -125,7 +141,7 @@ impl Client {
     /// the node take turns.
     async fn read(&mut self) {
         let begun = note!("client of {} reads", self.parts.boot.node);
-        let replicas = self.parts.replicas();
+        let replicas = self.parts.shards.replicas();
         self.reads += 1;
         if let Some(store) = latest(&replicas[self.reads % replicas.len()]).await {
             look(&mut self.history.lock(), &store, begun);

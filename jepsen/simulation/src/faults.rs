@@ -43,7 +43,7 @@ impl World {
     /// Lets something happen.
     pub fn happen(&mut self) {
         self.draw(&ALL);
-        if self.common.plan.is_some() {
+        if self.common.requests.is_some() {
             self.draw(&crate::shards::FAULTS);
         }
     }
@@ -215,32 +215,34 @@ fn change_members(world: &mut World) {
     match (what, learner, voter) {
         (0 | 1, None, _) if status.members.len() < 6 => node.spawn(join(consensus, changes)),
         // The only change that takes two steps. With shards a node would have to give up its replicas first.
-        (2, Some(new), Some(old)) if world.common.plan.is_none() => node.spawn(async move {
+        (2, Some(new), Some(old)) if world.common.requests.is_none() => node.spawn(async move {
             let replaced = consensus.replace(old, new, false).await;
             note!("replaced {old} by {new}: {replaced:?}");
             if replaced.is_ok() {
                 changes.lock().push(Change::Removed(old));
             }
         }),
-        (0..=2, Some(id), _) => node.spawn(async move {
-            let promoted = consensus.promote(id, false).await;
-            note!("promoted {id}: {promoted:?}");
-        }),
+        (0..=2, Some(id), _) => node.spawn(promote(consensus, id)),
         (3, _, Some(id)) => node.spawn(async move {
             let demoted = consensus.demote(id, false).await;
             note!("demoted {id}: {demoted:?}");
         }),
-        (_, _, Some(id)) if status.voters.len() > 2 && world.common.plan.is_none() => {
-            node.spawn(async move {
+        (_, _, Some(id)) if status.voters.len() > 2 && world.common.requests.is_none() => node
+            .spawn(async move {
                 let removed = consensus.remove(id, false).await;
                 note!("removed {id}: {removed:?}");
                 if removed.is_ok() {
                     changes.lock().push(Change::Removed(id));
                 }
-            })
-        }
+            }),
         _ => {}
     }
+}
+
+/// A leader makes a learner a voter.
+pub async fn promote(consensus: Consensus<Keyspace>, id: NodeId) {
+    let promoted = consensus.promote(id, false).await;
+    note!("promoted {id}: {promoted:?}");
 }
 
 /// A leader adds a new node as a learner.

@@ -3,11 +3,14 @@
 //!
 //! One process is one run, so there is one journal.
 
-use std::fmt::Arguments;
+use std::fmt::{Arguments, Debug};
 use std::sync::LazyLock;
 use std::time::Instant;
 
 use parking_lot::Mutex;
+use tracing::field::Field;
+use tracing::span::{Attributes, Id, Record};
+use tracing::{Event, Metadata, Subscriber};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 struct Journal {
@@ -46,6 +49,36 @@ pub fn so_far() -> (u64, u64) {
 pub fn elapsed_ms() -> u128 {
     // Without the lock: a panic may have it.
     JOURNAL.try_lock().map_or(0, |journal| journal.begun.elapsed().as_millis())
+}
+
+/// Adds the log messages of the shard control loops to the journal.
+pub fn capture_node_log() {
+    tracing::subscriber::set_global_default(NodeLog).expect("the only subscriber");
+}
+
+struct NodeLog;
+
+impl Subscriber for NodeLog {
+    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
+        metadata.is_event() && metadata.target().starts_with("talus_node")
+    }
+
+    fn event(&self, event: &Event<'_>) {
+        let mut fields = Vec::new();
+        event.record(&mut |name: &Field, value: &dyn Debug| {
+            fields.push(format!("{name}={value:?}"))
+        });
+        take_down(format_args!("{}", fields.join(" ")));
+    }
+
+    fn new_span(&self, _: &Attributes<'_>) -> Id {
+        unreachable!("spans are disabled")
+    }
+
+    fn record(&self, _: &Id, _: &Record<'_>) {}
+    fn record_follows_from(&self, _: &Id, _: &Id) {}
+    fn enter(&self, _: &Id) {}
+    fn exit(&self, _: &Id) {}
 }
 
 /// Takes note of an event.

@@ -6,27 +6,27 @@
 //! ```
 //! Every seed is a process of its own, so that nothing of one run is left for the next; see `os.c`
 //! and `files.c` for what makes it the same run each time. Consensus with its log, the connections between
-//! nodes, the router, sessions and keyspace are the server's own, byte for byte as they are built.
+//! nodes, write routing, sessions, keyspace and shard control loops are the server's own.
 //!
 //! * `machine`, `network`, `disk`, `power`: what nodes run on. `node`: its life and death.
-//! * `parts`: what it runs. `host`, `lead`: what it does for shards with data.
+//! * `parts`: what it runs. `factory`: what the shard control loops run on.
 //! * `world`: a run. `faults`: what happens in it. `clients`: who uses it meanwhile.
-//! * `shards`: the runs in which the cluster splits, and replicas move.
+//! * `shards`: the runs in which the cluster splits, and replicas move. `operator`: submits those requests.
 //! * `laws`, `history`: what must hold, at every step and for every client. `journal`: the trace.
 
 mod clients;
 #[path = "../../../raft/tests/log_disk/disk.rs"]
 mod disk;
 mod driver;
+mod factory;
 mod faults;
 mod history;
-mod host;
 mod journal;
 mod laws;
-mod lead;
 mod machine;
 mod network;
 mod node;
+mod operator;
 mod parts;
 mod power;
 mod shards;
@@ -57,6 +57,7 @@ fn run(seed: u64) -> ExitCode {
         println!("seed {seed} failed after {} ms: {panic}", journal::elapsed_ms());
         std::process::exit(1);
     }));
+    journal::capture_node_log();
     let mut world = World::new(seed);
     world.run();
     println!("seed {seed} holds, {}", world.report());

@@ -15,15 +15,17 @@ use raft::log::WalOptions;
 use raft::{NodeId, OnFault, Options, ShardId, Starts};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
+use talus_base::config::Live;
+use talus_base::identity::{self, DataDir, Identity};
 use talus_base::telemetry::Metrics;
-use talus_server::shards::map::Plan;
 
 use crate::disk::{MemoryDisk, Power};
 use crate::journal::note;
 use crate::laws::AllLaws;
 use crate::machine::Machine;
 use crate::network::Network;
-use crate::parts::{Boot, Parts};
+use crate::operator::Requests;
+use crate::parts::{Boot, CLUSTER, Parts};
 use crate::power::{self, Supply};
 
 /// What all nodes of a run have in common.
@@ -32,7 +34,8 @@ pub struct Common {
     pub network: Network,
     pub laws: AllLaws,
     /// What is to become of the shards; none in a run without any.
-    pub plan: Option<Arc<Mutex<Plan>>>,
+    pub requests: Option<Arc<Mutex<Requests>>>,
+    pub live: Live,
     pub options: Options,
     pub wal: WalOptions,
     /// How long a write of the log takes, in microseconds, at most.
@@ -47,6 +50,8 @@ pub struct Node {
     common: Common,
     rng: StdRng,
     dir: PathBuf,
+    /// Written once, outside the files that power failures affect.
+    identity: identity::Life,
     lives: u64,
     starts: Starts,
     disk: MemoryDisk,
@@ -75,8 +80,13 @@ struct Life {
 impl Node {
     /// A node that was never started, with its files in `dir`.
     pub fn new(id: NodeId, seed: u64, dir: PathBuf, common: Common) -> Self {
+        let data = DataDir::open(&dir.join(format!("identity-{id}"))).expect("a directory");
+        let identity = data
+            .prepare()
+            .and_then(|_| data.begin(Identity::new(CLUSTER, id, "simulation".into())));
         Self {
             id,
+            identity: identity.expect("an identity"),
             common,
             rng: StdRng::seed_from_u64(seed ^ id),
             dir,
@@ -124,6 +134,8 @@ impl Node {
         let boot = Boot {
             node: self.id,
             life: self.lives,
+            identity: self.identity.clone(),
+            flushed: Mutex::default(),
             starts: self.starts.clone(),
             common: self.common.clone(),
             dir: self.home(),
@@ -140,7 +152,7 @@ impl Node {
         let (slot, failed) = (Arc::clone(&parts), Arc::clone(&has_failed));
         let is_failing = Arc::clone(&self.is_failing);
         machine.spawn(async move {
-            match boot.open().await {
+            match Arc::new(boot).open().await {
                 Ok(opened) => *slot.lock() = Some(opened),
                 Err(error) if is_failing.load(Ordering::Relaxed) || !power::is_on() => {
                     note!("a node does not start: {error}");
@@ -170,7 +182,7 @@ impl Node {
         life.machine.run();
         let power = is_metered.then(Supply::disconnect);
         if self.log.is_none() {
-            self.log = self.parts().map(|parts| parts.wal.id());
+            self.log = self.parts().map(|parts| parts.shards.system.wal.id());
         }
         if let Some(Err(place)) = power {
             let amid = self.parts().map_or("start", |parts| amid(&place, &parts));
@@ -190,9 +202,10 @@ impl Node {
     pub fn lose_power(&mut self, silently: bool) {
         let Some(life) = self.life.take() else { return };
         let parts = life.parts.lock().take();
-        for replica in parts.iter().flat_map(|parts| parts.replicas()) {
-            let whose = (replica.consensus.shard(), replica.consensus.node());
-            self.durable.extend(replica.flushed.index().map(|index| (whose, index)));
+        if let Some(parts) = &parts {
+            for (whose, flushed) in parts.boot.flushed.lock().iter() {
+                self.durable.extend(flushed.index().map(|index| (*whose, index)));
+            }
         }
         let durable = self.durable.get(&(ShardId::SYSTEM, self.id)).unwrap_or(&0);
         let survives = [0.0, 0.5, 0.9, 1.0][self.rng.random_range(0..4)];

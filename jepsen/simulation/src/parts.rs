@@ -3,15 +3,13 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use openraft::storage::RaftLogReader;
 use parking_lot::Mutex;
-use proto::log::v1::Item;
 use proto::node::v1::cluster_server::{Cluster, ClusterServer};
 use proto::node::v1::{
     AdminReply, AdminRequest, ForwardRequest, JoinReply, JoinRequest, Nothing, PublishRequest,
@@ -19,57 +17,44 @@ use proto::node::v1::{
     SubscriptionsRequest,
 };
 use raft::log::{Flushed, LogWork, Wal, WalOptions};
-use raft::types::Types;
 use raft::{
-    ClusterId, Consensus, ConsensusService, DataSetup, NodeId, OnFault, OnStage, PeerOptions,
-    Peers, Setup, ShardId, Speakers, Stage, Starts,
+    ClusterId, Consensus, ConsensusService, NodeId, OnFault, OnStage, PeerOptions, Peers, Setup,
+    ShardId, Speakers, Stage, Starts,
 };
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use resp::{Reply, ReplyError};
 use storage::Shared;
-use talus_base::clock::{LogClock, wall_clock_ms};
-use talus_base::identity::Roster;
+use talus_base::clock::wall_clock_ms;
+use talus_base::identity::{Life, Roster};
 use talus_base::telemetry::Metrics;
-use talus_replication::keyspace::{Current, Home, Keyspace, placement};
+use talus_node::shards::{Host, ReplicaFactory, lead, planner};
+use talus_replication::keyspace::{Current, Home, Keyspace};
 use talus_replication::router::{
-    Awaited, ForwardStream, Packer, PackerLimits, Router, RouterContext, RouterLimits,
-    serve_forward,
+    Broadcast, ForwardStream, Packer, Router, RouterContext, RouterLimits, serve_forward,
 };
 use talus_replication::threads::Threads;
+use talus_server::shards::Jobs;
 use talus_server::shards::map::Map;
+use talus_server::{Observers, Replica, Shards};
 use tokio::runtime::Handle;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::disk::MemoryDisk;
+use crate::factory::Factory;
 use crate::node::Common;
-use crate::watched::Watched;
+use crate::operator;
 
-const CLUSTER: ClusterId = ClusterId(*b"simulated-talus!");
+/// The id of every simulated cluster.
+pub const CLUSTER: ClusterId = ClusterId(*b"simulated-talus!");
 
 /// A node that serves.
 pub struct Parts {
-    pub boot: Boot,
-    pub system: Arc<Replica>,
+    pub boot: Arc<Boot>,
+    pub shards: Arc<Shards>,
     pub roster: Arc<Roster>,
-    pub wal: Wal,
-    /// Those that run, of the system shard too.
-    replicas: Mutex<BTreeMap<ShardId, Arc<Replica>>>,
-    /// One for each shard that it knows of.
-    routers: Mutex<BTreeMap<ShardId, Router>>,
-    service: ConsensusService<Keyspace>,
-    peers: Peers,
-}
-
-/// A node's part in one shard.
-pub struct Replica {
-    pub consensus: Consensus<Keyspace>,
-    pub current: Current,
-    pub flushed: Flushed,
-    packer: Packer,
 }
 
 /// What a start needs.
@@ -77,6 +62,7 @@ pub struct Boot {
     pub node: NodeId,
     /// Which run of its process this is.
     pub life: u64,
+    pub identity: Life,
     pub starts: Starts,
     pub common: Common,
     pub dir: PathBuf,
@@ -85,6 +71,8 @@ pub struct Boot {
     pub log: Option<u32>,
     /// How far the log of each shard and member was durable when the power failed.
     pub durable: BTreeMap<(ShardId, NodeId), u64>,
+    /// How far each open log is durable now.
+    pub flushed: Mutex<BTreeMap<(ShardId, NodeId), Flushed>>,
     pub seed: u64,
     pub skew_ms: Arc<AtomicI64>,
     pub slow_us: Arc<AtomicU64>,
@@ -95,33 +83,44 @@ pub struct Boot {
 
 impl Boot {
     /// Starts the node.
-    pub async fn open(self) -> io::Result<Arc<Parts>> {
+    pub async fn open(self: Arc<Self>) -> io::Result<Arc<Parts>> {
         let roster = Roster::open(&self.dir)?;
-        let wal = self.open_wal(&roster)?;
-        let dial = self.common.network.dial(self.node);
-        let peers = Peers::over(dial, self.runtime.clone(), PeerOptions::default());
-        let system = self.open_system(&wal, &roster, &peers).await?;
-        let (replicas, routers, service) = Default::default();
-        let parts = Parts { boot: self, system, roster, wal, replicas, routers, service, peers };
-        let parts = Arc::new(parts);
-        parts.add(Arc::clone(&parts.system));
-        parts.serve();
-        if parts.boot.common.plan.is_some() {
-            tokio::spawn(crate::host::run(Arc::clone(&parts)));
-            tokio::spawn(crate::lead::run(Arc::clone(&parts)));
+        let factory = Factory { boot: Arc::clone(&self), roster: Arc::clone(&roster) };
+        // With so much memory RocksDB flushes only when it is told to: its threads decide nothing.
+        let shared = Shared::new(1 << 30);
+        let shards = Arc::new(self.open_system(&factory, shared.clone()).await?);
+        let host = Arc::new(Host {
+            shards: Arc::clone(&shards),
+            roster: Arc::clone(&roster),
+            service: ConsensusService::default(),
+            packers: factory,
+            shared,
+            live: self.common.live.clone(),
+            is_stopping: Default::default(),
+            task: Default::default(),
+        });
+        host.service.register(shards.system.consensus.clone());
+        host.start().await.map_err(io::Error::other)?;
+        let parts = Arc::new(Parts { boot: self, shards, roster });
+        parts.serve(&host.service);
+        if let Some(requests) = &parts.boot.common.requests {
+            tokio::spawn(lead::run(Arc::clone(&parts)));
+            tokio::spawn(planner::run(Arc::clone(&parts)));
+            tokio::spawn(quiesce(Arc::clone(&parts.shards)));
+            tokio::spawn(operator::run(Arc::clone(&parts.shards), Arc::clone(requests)));
         }
         Ok(parts)
     }
 
-    async fn open_system(
-        &self,
-        wal: &Wal,
-        roster: &Arc<Roster>,
-        peers: &Peers,
-    ) -> io::Result<Arc<Replica>> {
+    async fn open_system(&self, factory: &Factory, shared: Shared) -> io::Result<Shards> {
         let (shard, dir) = (ShardId::SYSTEM, self.dir.join("shard"));
-        let (log, flushed) = self.open_log(wal, shard, self.node).await?;
-        let machine = open_keyspace(&dir)?.listed_in(Arc::clone(roster), self.node);
+        let wal = self.open_wal(&factory.roster)?;
+        let dial = self.common.network.dial(self.node);
+        let peers = Peers::over(dial, self.runtime.clone(), PeerOptions::default());
+        let log = factory.open_log(shard, self.node, wal.shard(shard, None)).await?;
+        let options = Factory::prepare_store(&self.common.live.config(), 1);
+        let machine = Factory::open_store(Home::new(dir.clone(), options, shared))?
+            .listed_in(Arc::clone(&factory.roster), self.node);
         let current = machine.current();
         let setup = Setup {
             cluster: CLUSTER,
@@ -140,27 +139,37 @@ impl Boot {
             on_stage: self.on_stage(),
         };
         let consensus = Consensus::open(setup).await.map_err(io::Error::other)?;
-        Ok(self.opened(consensus, current, flushed))
+        Ok(self.shards(factory.packer(&consensus, &current), current, peers, wal))
     }
 
-    fn opened(
-        &self,
-        consensus: Consensus<Keyspace>,
-        current: Current,
-        flushed: Flushed,
-    ) -> Arc<Replica> {
-        let (shard, member) = (consensus.shard(), consensus.node());
-        // A snapshot may have survived without the record that the log before it is purged; such a
-        // log is purged while consensus opens.
-        let durable = self.durable.get(&(shard, member)).copied().unwrap_or(0);
-        self.common.laws.of(shard).lock().survived(member, durable);
-        let clock = LogClock::of(consensus.clone(), Arc::clone(&current));
-        let telemetry = Arc::clone(&self.telemetry);
-        let packer = Packer::new(consensus.clone(), telemetry, PACKER, self.threads(), clock);
-        Arc::new(Replica { consensus, current, flushed, packer })
+    /// The routing table, with only the system shard in it.
+    fn shards(&self, packer: Packer, current: Current, peers: Peers, wal: Wal) -> Shards {
+        let context = RouterContext {
+            cluster: Bytes::copy_from_slice(&CLUSTER.0),
+            shard: ShardId::SYSTEM,
+            node: self.node,
+            incarnation: self.life,
+            threads: self.threads(),
+            system: packer.consensus().clone(),
+        };
+        let (live, telemetry) = (self.common.live.clone(), Arc::clone(&self.telemetry));
+        let observers = Arc::new(Observers::new(live.clone(), Arc::clone(&telemetry)));
+        // Pub/sub is not simulated, so it gets an empty member list.
+        let (_, members) = watch::channel(raft::Status::default());
+        let broadcast =
+            Broadcast::start(context.clone(), &peers, members, Arc::clone(&telemetry), 0);
+        let routers = move |shard| {
+            Router::new(RouterContext { shard, ..context.clone() }, Arc::clone(&telemetry), LIMITS)
+        };
+        let router = routers(ShardId::SYSTEM);
+        router.attach(packer.clone());
+        let system =
+            Replica::new(self.identity.clone(), packer, current, router, broadcast, peers, wal);
+        Shards::new(Arc::new(system), Box::new(routers), observers, live)
     }
 
-    fn threads(&self) -> Threads {
+    /// Clients and consensus share the machine's runtime.
+    pub fn threads(&self) -> Threads {
         Threads::new(self.runtime.clone(), self.runtime.clone())
     }
 
@@ -198,116 +207,17 @@ impl Boot {
         tokio::spawn(write_log(wal.clone(), due, rng, sync_us, slow_us));
         Ok(wal)
     }
-
-    /// The part of one replica in it.
-    async fn open_log(
-        &self,
-        wal: &Wal,
-        shard: ShardId,
-        member: NodeId,
-    ) -> io::Result<(Watched, Flushed)> {
-        let log = wal.shard(Roster::log_of(shard, member), None);
-        check_readable(&log).await?;
-        let flushed = log.flushed();
-        Ok((Watched::new(member, log, self.common.laws.of(shard)).await?, flushed))
-    }
 }
 
 impl Parts {
-    /// The replicas that run, that of the system shard first.
-    pub fn replicas(&self) -> Vec<Arc<Replica>> {
-        self.replicas.lock().values().cloned().collect()
-    }
-
-    /// That of a shard.
-    pub fn replica(&self, shard: ShardId) -> Option<Arc<Replica>> {
-        self.replicas.lock().get(&shard).cloned()
-    }
-
     /// The map, as far as this node has applied it.
     pub fn map(&self) -> Map {
-        Map::of(&self.system.current.load().view(0, 0)).expect("a map")
+        Map::of(&self.shards.system.current.load().view(0, 0)).expect("a map")
     }
 
-    /// Starts a replica of a shard with data.
-    pub async fn open(&self, shard: ShardId, member: NodeId) -> io::Result<Arc<Replica>> {
-        let dir = self.roster.dir_of(shard, member);
-        let (log, flushed) = self.boot.open_log(&self.wal, shard, member).await?;
-        let machine = open_keyspace(&dir)?.listed_in(Arc::clone(&self.roster), member);
-        let current = machine.current();
-        let setup = DataSetup { shard, member, dir, machine, log };
-        let consensus = self.system.consensus.open_beside(setup).await.map_err(io::Error::other)?;
-        let replica = self.boot.opened(consensus, current, flushed);
-        self.add(Arc::clone(&replica));
-        Ok(replica)
-    }
-
-    fn add(&self, replica: Arc<Replica>) {
-        let shard = replica.consensus.shard();
-        self.service.register(replica.consensus.clone());
-        self.router(shard).attach(replica.packer.clone());
-        self.replicas.lock().insert(shard, replica);
-    }
-
-    /// Stops one.
-    pub async fn close(&self, replica: &Replica) {
-        let shard = replica.consensus.shard();
-        self.replicas.lock().remove(&shard);
-        self.router(shard).detach();
-        self.service.unregister(shard);
-        replica.consensus.shutdown().await;
-    }
-
-    /// The way to the leader of a shard, which is known from now on.
-    pub fn router(&self, shard: ShardId) -> Router {
-        self.routers.lock().entry(shard).or_insert_with(|| self.new_router(shard)).clone()
-    }
-
-    fn new_router(&self, shard: ShardId) -> Router {
-        let (boot, system) = (&self.boot, &self.system.consensus);
-        let context = RouterContext {
-            cluster: Bytes::copy_from_slice(&CLUSTER.0),
-            shard,
-            node: boot.node,
-            incarnation: boot.life,
-            threads: boot.threads(),
-            system: system.clone(),
-        };
-        let router = Router::new(context, Arc::clone(&boot.telemetry), LIMITS);
-        if shard != ShardId::SYSTEM {
-            system.probe_all();
-            router.guess(0, system.status().members.into_keys().collect());
-        }
-        router
-    }
-
-    /// The shard that has a slot, or had it before a split of which this node has not heard.
-    pub fn shard_of(&self, slot: u16) -> ShardId {
-        let routers = self.routers.lock();
-        *routers.range(..=ShardId::from_slot(slot)).next_back().expect("the system shard").0
-    }
-
-    /// Has the log of a shard carry out an item.
-    pub async fn write_to(&self, shard: ShardId, item: &Item) -> Reply {
-        let (awaited, replies) = Awaited::new(1);
-        self.router(shard).submit([item], awaited, None);
-        replies.await.remove(0)
-    }
-
-    /// The same in whichever shard has its keys.
-    pub async fn write(&self, item: &Item) -> Reply {
-        let slot = placement::one_slot(item).expect("it names a key");
-        loop {
-            match self.write_to(self.shard_of(slot), item).await {
-                Reply::Error(ReplyError::Beyond { end }) => self.router(ShardId::from_slot(end)),
-                reply => return reply,
-            };
-        }
-    }
-
-    fn serve(self: &Arc<Self>) {
+    fn serve(self: &Arc<Self>, service: &ConsensusService<Keyspace>) {
         let server = raft::server()
-            .add_service(self.service.server(self.peers.message_bytes_max()))
+            .add_service(service.server(self.shards.system.peers.message_bytes_max()))
             .add_service(ClusterServer::new(Forwarding(Arc::clone(self))));
         let connections = self.boot.common.network.listen(self.boot.node);
         let connections = UnboundedReceiverStream::new(connections).map(io::Result::Ok);
@@ -317,10 +227,19 @@ impl Parts {
     }
 }
 
-fn open_keyspace(dir: &Path) -> io::Result<Keyspace> {
-    let options = storage::Options { background: false, ..storage::Options::default() };
-    // With so much memory RocksDB flushes only when it is told to: its threads decide nothing.
-    Keyspace::open(Home::new(dir.into(), options, Shared::new(256 << 20)))
+/// Lets idle shards quiesce, and keeps the others ready for elections.
+async fn quiesce(shards: Arc<Shards>) {
+    let mut standing = Jobs::default();
+    loop {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        for replica in shards.replicas() {
+            let (consensus, shard) = (replica.consensus.clone(), replica.consensus.shard());
+            if shard == ShardId::SYSTEM || !consensus.rest() {
+                let priority = consensus.priority_of(consensus.node());
+                standing.start(shard, async move { consensus.stand_by(priority).await });
+            }
+        }
+    }
 }
 
 const LIMITS: RouterLimits = RouterLimits {
@@ -329,24 +248,6 @@ const LIMITS: RouterLimits = RouterLimits {
     batches_in_flight_max: 4,
     timeout: Duration::from_secs(2),
 };
-
-const PACKER: PackerLimits = PackerLimits {
-    entry_bytes_max: 1 << 10,
-    entries_in_flight_max: 3,
-    waiting_bytes_max: 1 << 20,
-    request_steps_max: 1_000_000,
-};
-
-/// Everything that the log says it holds must be there.
-async fn check_readable(log: &raft::log::ShardLog) -> io::Result<()> {
-    let entries =
-        RaftLogReader::<Types<Keyspace>>::try_get_log_entries(&mut log.reader(), ..).await?;
-    let places: BTreeMap<u64, ()> = entries.iter().map(|entry| (entry.log_id.index, ())).collect();
-    let (first, last) = (places.keys().next(), places.keys().next_back());
-    let span = first.zip(last).map_or(0, |(first, last)| last - first + 1);
-    assert!(span == places.len() as u64, "a log with holes was opened");
-    Ok(())
-}
 
 async fn write_log(
     wal: Wal,
@@ -383,9 +284,9 @@ impl Cluster for Forwarding {
         &self,
         request: Request<Streaming<ForwardRequest>>,
     ) -> Answer<Self::ForwardStream> {
-        let (parts, router) = (Arc::clone(&self.0), self.0.router(ShardId::SYSTEM));
-        let find = move |shard| parts.replica(shard).map(|replica| replica.packer.clone());
-        Ok(Response::new(serve_forward(&router, find, request.into_inner())))
+        let (parts, router) = (Arc::clone(&self.0), &self.0.shards.system.router);
+        let find = move |shard| parts.shards.replica(shard).map(|replica| replica.packer.clone());
+        Ok(Response::new(serve_forward(router, find, request.into_inner())))
     }
 
     async fn read(&self, _: Request<ReadRequest>) -> Answer<ReadReply> {

@@ -13,6 +13,8 @@ use raft::{Node as Member, NodeId, Options, ShardId, Status};
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
+use talus_base::config::{Live, Loaded};
+use talus_server::Replica;
 use tempfile::TempDir;
 
 use crate::clients::{self, Client};
@@ -21,7 +23,7 @@ use crate::journal::{self, note};
 use crate::laws::{AllLaws, Laws};
 use crate::network::{Latency, Network};
 use crate::node::{Common, Node};
-use crate::parts::{Parts, Replica};
+use crate::parts::Parts;
 use crate::shards;
 
 /// The cluster must be at rest so long after everything was mended.
@@ -108,8 +110,10 @@ fn common(seed: u64, rng: &mut StdRng, network: &Network) -> Common {
     };
     let sync_us = pick(rng, &[0, 3_000, 40_000]);
     let (network, laws, installs) = (network.clone(), AllLaws::default(), Arc::default());
-    let plan = shards::are_in(seed).then(Arc::default);
-    Common { network, laws, plan, options, wal, sync_us, installs }
+    let requests = shards::are_in(seed).then(Arc::default);
+    let mut settings = Loaded::default();
+    settings.config.raft.log_keep_bytes.0 = options.log_bytes_kept;
+    Common { network, laws, requests, live: Live::new(settings), options, wal, sync_us, installs }
 }
 
 impl World {
@@ -146,7 +150,7 @@ impl World {
             world.nodes.values().all(|node| node.parts().is_some())
         });
         let first = &self.nodes[&1];
-        let consensus = first.parts().expect("it has started").system.consensus.clone();
+        let consensus = first.parts().expect("it has started").shards.system.consensus.clone();
         first.spawn(async move { consensus.initialize(members).await.expect("is founded") });
         // What is lost before that was never a cluster.
         self.until(Duration::from_secs(10), "to be founded", |world| world.leader().is_some());
@@ -169,7 +173,7 @@ impl World {
             self.run_until(until);
             self.happen();
         }
-        if self.common.plan.is_some() {
+        if self.common.requests.is_some() {
             self.move_replicas();
         }
         self.mend();
@@ -259,7 +263,7 @@ impl World {
     /// Compares the states of nodes.
     fn look(&mut self) {
         let running = self.nodes.values().filter(|node| !node.is_paused).filter_map(Node::parts);
-        for replica in running.flat_map(|parts| parts.replicas()) {
+        for replica in running.flat_map(|parts| parts.shards.replicas()) {
             if replica.consensus.applied() > 0 && self.rng.random_bool(0.3) {
                 self.compare(&replica);
             }
@@ -278,7 +282,7 @@ impl World {
         let end = Instant::now() + limit;
         while !is_so(self) {
             if Instant::now() >= end {
-                let replicas = self.parts().into_iter().flat_map(|parts| parts.replicas());
+                let replicas = self.parts().into_iter().flat_map(|parts| parts.shards.replicas());
                 let shown: Vec<(ShardId, Status)> =
                     replicas.map(|it| (it.consensus.shard(), it.consensus.status())).collect();
                 panic!("waited {limit:?} for the cluster {what}: {shown:#?}");
@@ -294,7 +298,7 @@ impl World {
 
     /// The replicas of a shard that run.
     pub fn replicas(&self, shard: ShardId) -> Vec<Arc<Replica>> {
-        self.parts().iter().filter_map(|parts| parts.replica(shard)).collect()
+        self.parts().iter().filter_map(|parts| parts.shards.replica(shard)).collect()
     }
 
     /// The one that leads, as far as it knows.
@@ -325,7 +329,8 @@ impl World {
         self.until(REST_MAX, "to come to rest", |world| {
             let Some(leader) = world.leader() else { return false };
             let status = leader.consensus.status();
-            let rests = |parts: &Arc<Parts>| parts.system.consensus.applied() == status.last_log;
+            let rests =
+                |parts: &Arc<Parts>| parts.shards.system.consensus.applied() == status.last_log;
             let members = world.parts().into_iter();
             let mut members = members.filter(|it| status.members.contains_key(&it.boot.node));
             let at_rest = !status.is_joint() && members.all(|parts| rests(&parts));
@@ -339,7 +344,7 @@ impl World {
         let members = leader.consensus.status().members;
         let begun = note!("the end");
         let members = self.parts().into_iter().filter(|it| members.contains_key(&it.boot.node));
-        for replica in members.flat_map(|parts| parts.replicas()) {
+        for replica in members.flat_map(|parts| parts.shards.replicas()) {
             self.compare(&replica);
             let (mut history, store) = (self.history.lock(), replica.current.load());
             clients::look(&mut history, &store, begun);

@@ -35,8 +35,11 @@ fn seeds_with_shards_hold() {
     for amid in ["birth or deletion", "roster"] {
         assert!(said.contains(amid), "no power has failed amid {amid}");
     }
-    let has_moved = |run: &str| run.contains("arrivals") && !run.contains("arrivals 0");
-    assert!(said.lines().any(has_moved), "no replica has moved");
+    // The count of shards includes the system shard.
+    for (figure, least) in [(" shards ", 3), (" arrivals ", 1), (" deletions ", 1)] {
+        let value = |run: &str| run.split_once(figure)?.1.split(' ').next()?.parse::<u32>().ok();
+        assert!(said.lines().filter_map(value).max() >= Some(least), "too few{figure}in every run");
+    }
 }
 
 #[test]

@@ -17,19 +17,19 @@ use parking_lot::Mutex;
 use raft::{ConsensusService, DataSetup, NodeId, ShardId, Status};
 use storage::{SLOTS, Shared};
 use tokio::sync::watch;
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::task::JoinHandle;
 
+use super::context::{ReplicaFactory, blocking};
 use super::operator::UNLED_MAX;
 use super::{PERIOD, rules};
-use crate::lifecycle::parts::{Packers, store_options};
+use crate::lifecycle::parts::Packers;
 use talus_base::clock::now;
 use talus_base::config::Live;
-use talus_base::fault::fatal;
 use talus_base::identity::{Listed, Roster};
 use talus_replication::keyspace::{Current, Home, Keyspace};
 use talus_server::shards::map::Row;
 use talus_server::shards::{Jobs, Route};
-use talus_server::{Allocator, Replica, Shards};
+use talus_server::{Replica, Shards};
 
 /// How long consensus may take to come to rest.
 const CLOSE_MAX: Duration = Duration::from_secs(10);
@@ -41,18 +41,26 @@ const OPENING_MAX: usize = 8;
 const SYSTEM_LOG_PART: usize = 64;
 
 /// See the module. It is that of one life.
-pub struct Host {
+pub struct Host<F = Packers> {
+    /// The routing table in which replicas are published.
     pub shards: Arc<Shards>,
+    /// The durable list of local replicas.
     pub roster: Arc<Roster>,
+    /// Delivers Raft messages to the replicas.
     pub service: ConsensusService<Keyspace>,
-    pub packers: Packers,
+    /// The [`ReplicaFactory`].
+    pub packers: F,
+    /// The caches and memory budget that all stores share.
     pub shared: Shared,
+    /// The settings.
     pub live: Live,
+    /// Set when the host begins to stop.
     pub is_stopping: watch::Sender<bool>,
+    /// The control loop, once it has started.
     pub task: Mutex<Option<JoinHandle<()>>>,
 }
 
-impl Host {
+impl<F: ReplicaFactory> Host<F> {
     /// Opens the replicas that are listed, and looks after them from then on.
     ///
     /// # Errors
@@ -115,7 +123,7 @@ impl Host {
         }
     }
 
-    /// The same as [`stop`](Self::stop), when the system shard is to end next.
+    /// The same as `stop`, when the system shard is to end next.
     pub async fn stop_with_node(&self) {
         self.is_stopping.send_replace(true);
         // Consensus waits for the log, and one that waits for room gives up only when it is closed.
@@ -196,10 +204,7 @@ impl Host {
             let open = self.shards.replicas().into_iter();
             open.map(|it| (it.consensus.shard(), it.current.load_full())).collect()
         };
-        let is_stalled = |shard: ShardId| {
-            shard.first_slot().is_some_and(|it| self.shards.route_of(it).unled() >= UNLED_MAX)
-                && self.shards.system.consensus.claimant_of(shard).is_none()
-        };
+        let is_stalled = |shard| F::is_stalled(&self.shards, shard);
         rules::missing(
             self.shards.system.identity.node,
             first,
@@ -211,12 +216,12 @@ impl Host {
     }
 
     async fn create(self: Arc<Self>, first: u16, Listed { member, since, .. }: Listed) {
-        tracing::info!(first, "a replica of this shard comes to this node");
+        tracing::info!(first, "creating a replica of the shard on this node");
         let listed = move || {
             self.roster.bear(ShardId::from_slot(first), member, since, |_| Ok(())).map(drop)
         };
-        if let Ok(Err(error)) = spawn_blocking(listed).await {
-            tracing::warn!(first, %error, "no replica of this shard can be made here for now");
+        if let Ok(Err(error)) = blocking(listed).await {
+            tracing::warn!(first, %error, "cannot create a replica of the shard; retrying");
         }
     }
 
@@ -224,23 +229,18 @@ impl Host {
         let opened = self.open_store(shard, member);
         match opened.and_then(|keyspace| self.start_replica(shard, member, keyspace)).await {
             Err(error) if error.kind() == ErrorKind::StorageFull => {
-                tracing::warn!(first = shard.first_slot(), %error, "a new replica waits for room")
+                tracing::warn!(first = shard.first_slot(), %error, "disk full: cannot open a new replica until space is freed")
             }
             // The log may be closed. Any other reason is met again at the next start.
             Err(_) if *self.is_stopping.borrow() => {}
-            opened => opened.unwrap_or_else(|fault| fatal(&fault)),
+            opened => opened.unwrap_or_else(|fault| self.packers.stop_node(&fault)),
         }
     }
 
     async fn open_store(&self, shard: ShardId, member: NodeId) -> io::Result<Keyspace> {
         let dir = self.roster.dir_of(shard, member);
         let home = self.home(dir.clone());
-        // The store, and then consensus, reserve much that they hardly use. On fresh pages that takes no memory.
-        let open = move || {
-            let _ = Allocator::purge();
-            Keyspace::open(home).inspect(|_| _ = Allocator::purge())
-        };
-        spawn_blocking(open).await?.map_err(|error| {
+        blocking(move || F::open_store(home)).await?.map_err(|error| {
             io::Error::new(error.kind(), format!("the data in {}: {error}", dir.display()))
         })
     }
@@ -260,11 +260,12 @@ impl Host {
             .listed_in(Arc::clone(&self.roster), member)
             .observed_by(self.shards.observer_of(&route));
         let log = system.wal.shard(Roster::log_of(shard, member), None);
+        let log = self.packers.open_log(shard, member, log).await?;
         let consensus =
             system.consensus.open_beside(DataSetup { shard, member, dir, machine, log }).await?;
         consensus.keep_log_bytes(self.live.now().raft.log_keep_bytes.0);
         self.service.register(consensus.clone());
-        let packer = self.packers.of(&consensus, &current);
+        let packer = self.packers.packer(&consensus, &current);
         let replica = system.beside(packer, current, route.router.clone());
         if !self.live.now().backup.location.is_empty() {
             // Until it is known how much of it is archived.
@@ -284,8 +285,7 @@ impl Host {
 
     fn home(&self, dir: PathBuf) -> Home {
         let stores = self.roster.running().len().clamp(1, SLOTS.into());
-        let options = storage::Options { stores, ..store_options(&self.live.config()) };
-        talus_base::config::files::provide_for_stores(&self.live.config(), stores);
+        let options = F::prepare_store(&self.live.config(), stores);
         Home::new(dir, options, self.shared.clone())
     }
 
@@ -297,20 +297,20 @@ impl Host {
     async fn delete(self: Arc<Self>, replica: Arc<Replica>, listed: Listed) {
         let shard = replica.consensus.shard();
         let route = self.shards.learn(shard.first_slot().unwrap_or(0));
-        tracing::info!(first = route.first(), "the replica of this shard has left this node");
+        tracing::info!(first = route.first(), "deleting the local replica of the shard");
         self.shards.set_serving(&route, false);
         route.set_replica(None);
         self.close(&replica).await;
         if self.unlist(shard, listed).await {
+            self.packers.removed(shard, listed.member);
             let (current, dir) =
                 (Arc::clone(&replica.current), self.roster.dir_of(shard, listed.member));
             tokio::spawn(remove_when_unused(current, dir, self.is_stopping.subscribe()));
             // A log that is closed forgets it at the next start.
             let _ =
-                spawn_blocking(move || replica.wal.forget(Roster::log_of(shard, listed.member)))
-                    .await;
+                blocking(move || replica.wal.forget(Roster::log_of(shard, listed.member))).await;
         } else {
-            let _ = spawn_blocking(move || replica.current.load().close()).await;
+            let _ = blocking(move || replica.current.load().close()).await;
         }
     }
 
@@ -318,11 +318,14 @@ impl Host {
     async fn unlist(&self, shard: ShardId, listed: Listed) -> bool {
         while !*self.is_stopping.borrow() {
             let roster = Arc::clone(&self.roster);
-            match spawn_blocking(move || roster.remove(shard, listed)).await {
+            match blocking(move || roster.remove(shard, listed)).await {
                 Ok(Err(error)) if error.kind() == ErrorKind::StorageFull => {
                     tokio::time::sleep(PERIOD).await
                 }
-                Ok(Err(fault)) => fatal(&fault),
+                Ok(Err(fault)) => {
+                    self.packers.stop_node(&fault);
+                    break;
+                }
                 done => return done.is_ok(),
             }
         }
@@ -338,7 +341,7 @@ async fn remove_when_unused(current: Current, dir: PathBuf, is_stopping: watch::
         tokio::time::sleep(PERIOD).await;
     }
     let is_used = is_used();
-    let _ = spawn_blocking(move || current.load().close()).await;
+    let _ = blocking(move || current.load().close()).await;
     if !is_used {
         raft::remove_soon(dir);
     }

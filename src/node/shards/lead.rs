@@ -12,13 +12,14 @@ use proto::log::v1::Item;
 use raft::{Node, NodeId, ShardId, Status, member_id};
 use resp::Reply;
 
+use super::context::{Context, blocking};
 use super::rules::{self, Change};
 use super::{PERIOD, catch_up};
 use talus_base::fault::fatal;
 use talus_replication::keyspace::{shard, split, users};
 use talus_server::shards::Jobs;
 use talus_server::shards::map::{Map, Move, Row};
-use talus_server::{Replica, Server, Shards};
+use talus_server::{Replica, Shards};
 
 /// How long a snapshot for a new replica may take.
 const SNAPSHOT_MAX: Duration = Duration::from_secs(600);
@@ -30,30 +31,30 @@ const BIRTH_PERIODS_MAX: u32 = 20;
 type Outcome = Result<(), Box<dyn std::error::Error + Send + Sync>>;
 
 /// For as long as the node runs.
-pub(super) async fn run(server: Arc<Server>) {
+pub async fn run<C: Context>(node: Arc<C>) {
     let [mut telling, mut changing, mut fetching] = <[Jobs; 3]>::default();
-    let (mut splitting, mut seen) = (Vec::new(), server.shards.load().map());
+    let (mut splitting, mut seen) = (Vec::new(), node.shards().map());
     for round in 0.. {
         tokio::time::sleep(PERIOD).await;
-        let shards = server.shards.load_full();
+        let shards = node.shards();
         let map = shards.map();
         let is_news = !Arc::ptr_eq(&map, &std::mem::replace(&mut seen, Arc::clone(&map)));
         splitting.retain(|shard| changing.is_busy(*shard));
         for replica in shards.due(round, is_news).into_iter().filter(|replica| replica.leads()) {
             let shard = replica.consensus.shard();
-            if is_untold(&shards, &map, &replica) {
-                telling.start(shard, tell(Arc::clone(&shards), Arc::clone(&replica)));
+            if is_untold::<C>(&shards, &map, &replica) {
+                telling.start(shard, tell::<C>(Arc::clone(&shards), Arc::clone(&replica)));
             }
             if let Some(fetch) = fetch_common(&shards, &replica) {
                 // One for all shards at a time: after a failover they are many.
                 fetching.start(ShardId::SYSTEM, fetch);
                 continue;
             }
-            match next_change(&shards, &replica).filter(|_| !changing.is_busy(shard)) {
+            match next_change::<C>(&shards, &replica).filter(|_| !changing.is_busy(shard)) {
                 Some(Change::Split(_)) if splitting.len() >= SPLITS_MAX => {}
                 Some(change) => {
                     splitting.extend(matches!(change, Change::Split(_)).then_some(shard));
-                    changing.start(shard, make(Arc::clone(&shards), replica));
+                    changing.start(shard, make::<C>(Arc::clone(&shards), replica));
                 }
                 None => {}
             }
@@ -62,25 +63,26 @@ pub(super) async fn run(server: Arc<Server>) {
 }
 
 /// The first slot and the row of a shard with data, by a status of its leader.
-fn row_of(shards: &Shards, replica: &Replica, status: &Status) -> Option<(u16, Row)> {
+fn row_of<C: Context>(shards: &Shards, replica: &Replica, status: &Status) -> Option<(u16, Row)> {
     let (first, store) = (replica.consensus.shard().first_slot()?, replica.current.load());
-    let bytes = (!store.has_foreign_rows()).then(|| shards.route_of(first).data_bytes());
+    let bytes = C::shard_bytes(shards, first, &store);
     Some((first, rules::row_of(status, &store, bytes)?))
 }
 
-fn is_untold(shards: &Shards, map: &Map, replica: &Replica) -> bool {
-    let row = replica.consensus.glance(|status| row_of(shards, replica, status));
+/// Whether a replica leads its shard and has to update the shard's row in the map.
+pub fn is_untold<C: Context>(shards: &Shards, map: &Map, replica: &Replica) -> bool {
+    let row = replica.consensus.glance(|status| row_of::<C>(shards, replica, status));
     row.is_some_and(|(first, row)| rules::is_untold(map, first, row))
 }
 
-async fn tell(shards: Arc<Shards>, replica: Arc<Replica>) {
+async fn tell<C: Context>(shards: Arc<Shards>, replica: Arc<Replica>) {
     // An entry of its own: the row needs a new version, and the map the proof of a quorum.
     if replica.consensus.read_index().await.is_err()
         || replica.consensus.write(Default::default()).await.is_err()
     {
         return;
     }
-    if let Some((first, row)) = row_of(&shards, &replica, &replica.consensus.status()) {
+    if let Some((first, row)) = row_of::<C>(&shards, &replica, &replica.consensus.status()) {
         let note = shard::note(&first.to_string(), row.version, serde_json::json!(row).to_string());
         // What has not arrived is told again.
         shards.system.carry_out(note).await;
@@ -97,29 +99,32 @@ fn fetch_common(shards: &Shards, replica: &Replica) -> Option<impl Future<Output
     let row = view.steps().left()?;
     drop(view);
     let fetch = move || store.fetch(&row, 0, &[]).unwrap_or_else(|fault| fatal(&fault));
-    Some(async { _ = tokio::task::spawn_blocking(fetch).await })
+    Some(async { _ = blocking(fetch).await })
 }
 
-fn next_change(shards: &Shards, replica: &Replica) -> Option<Change> {
+fn next_change<C: Context>(shards: &Shards, replica: &Replica) -> Option<Change> {
     let (store, system) = (replica.current.load(), &shards.system.consensus);
     let change =
         rules::next_change(&shards.map(), &shards.common(), &store, &replica.consensus, system);
-    // Its snapshot would carry them along.
-    change.filter(|change| !matches!(change, Change::Add(_)) || !store.has_foreign_rows())
+    // A snapshot for a new replica would include the out-of-range rows.
+    let is_cleaned_up = || C::shard_bytes(shards, store.slots().start, &store).is_some();
+    change.filter(|change| !matches!(change, Change::Add(_)) || is_cleaned_up())
 }
 
 /// What fails is tried again, here or by the next leader.
-async fn make(shards: Arc<Shards>, replica: Arc<Replica>) {
+async fn make<C: Context>(shards: Arc<Shards>, replica: Arc<Replica>) {
     let shard = replica.consensus.shard();
     // Neither an old plan nor an old state of the shard decides.
     if catch_up(&shards).await.is_err() || replica.consensus.read_index().await.is_err() {
         return;
     }
-    let Some(change) = next_change(&shards, &replica).filter(|_| replica.leads()) else { return };
+    let Some(change) = next_change::<C>(&shards, &replica).filter(|_| replica.leads()) else {
+        return;
+    };
     match make_change(&shards, &replica, &change).await {
-        Ok(()) => tracing::info!(first = shard.first_slot(), ?change, "a shard has changed"),
+        Ok(()) => tracing::info!(first = shard.first_slot(), ?change, "shard change completed"),
         Err(why) => {
-            tracing::info!(first = shard.first_slot(), ?change, %why, "a shard has not changed yet");
+            tracing::info!(first = shard.first_slot(), ?change, %why, "shard change did not complete; retrying if it is still needed");
             tokio::time::sleep(5 * PERIOD).await;
         }
     }
@@ -131,7 +136,7 @@ async fn make_change(shards: &Shards, replica: &Replica, change: &Change) -> Out
         let planned = shards.map().plan.moving;
         tokio::select! {
             biased;
-            () = await_another_move(shards, planned) => return Err("the move was given up".into()),
+            () = await_another_move(shards, planned) => return Err("the move was cancelled".into()),
             has_log = consensus.await_log(new) => has_log?,
         }
     }
@@ -143,7 +148,7 @@ async fn make_change(shards: &Shards, replica: &Replica, change: &Change) -> Out
         Change::Settle => {
             let store = replica.current.load_full();
             let end = store.slots().end;
-            let counts = tokio::task::spawn_blocking(move || store.count_foreign()).await??;
+            let counts = blocking(move || store.count_foreign()).await??;
             agreed(replica.carry_out(shard::settle(end, counts)).await)?;
         }
         Change::Split(at) => split_at(shards, replica, at).await?,
@@ -195,19 +200,19 @@ async fn await_first_snapshots(replica: &Replica) -> Outcome {
 
 async fn add_learner(shards: &Shards, replica: &Replica, node: NodeId) -> Outcome {
     let address: Option<Node> = shards.system.consensus.glance(|it| it.members.get(&node).cloned());
-    let address = address.ok_or("that node is no member any more")?;
+    let address = address.ok_or("the target node is no longer a member")?;
     let term = || replica.consensus.glance(|it| it.term);
     let begun = term();
     let Reply::Integer(generation) = agreed(replica.carry_out(shard::generation()).await)? else {
-        return Err("the shard has told no generation".into());
+        return Err("the shard did not return a replica generation".into());
     };
     let generation =
-        generation.try_into().map_err(|_| "the shard has had as many replicas as it can")?;
+        generation.try_into().map_err(|_| "the shard has used all of its replica generations")?;
     replica.consensus.read_index().await?;
     // The new replica has no log from before its snapshot, and may soon be the only one.
     replica.hold.await_archive(replica.consensus.snapshot(SNAPSHOT_MAX).await?).await;
     if term() != begun {
-        return Err("another may have led meanwhile".into());
+        return Err("the term changed while the snapshot was being taken".into());
     }
     Ok(replica.consensus.add_learner(member_id(node, generation), address).await?)
 }

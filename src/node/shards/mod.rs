@@ -11,11 +11,12 @@
 //! So whatever is cut short is finished by whoever leads next.
 
 mod balance;
+mod context;
 mod host;
 mod idle;
-mod lead;
+pub mod lead;
 pub(super) mod operator;
-mod planner;
+pub mod planner;
 pub mod rules;
 
 use std::sync::Arc;
@@ -23,7 +24,8 @@ use std::time::Duration;
 
 use resp::Reply;
 
-pub(super) use host::Host;
+pub use context::{Context, ReplicaFactory};
+pub use host::Host;
 use talus_admin::{Code, Refusal};
 use talus_replication::keyspace::shard;
 use talus_server::shards::map::{PLAN, Plan};
@@ -51,7 +53,10 @@ async fn catch_up(shards: &Shards) -> Result<(), Refusal> {
 }
 
 /// Changes the latest plan.
-async fn change_plan(
+///
+/// # Errors
+/// `change` refuses, the system shard has no leader, or concurrent changes keep conflicting.
+pub async fn change_plan(
     shards: &Shards,
     change: impl Fn(&mut Plan) -> Result<(), Refusal>,
 ) -> Result<(), Refusal> {
@@ -70,5 +75,6 @@ async fn change_plan(
             _ => return catch_up(shards).await,
         }
     }
-    Err(Refusal::new(Code::Conflict, "others keep changing the plan").help("ask again"))
+    Err(Refusal::new(Code::Conflict, "concurrent requests keep changing the shard plan")
+        .help("retry the command"))
 }

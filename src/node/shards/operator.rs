@@ -91,7 +91,7 @@ pub fn warning(shards: &Shards) -> Option<String> {
         .first();
     let node = shards.system.identity.node;
     Some(format!(
-        "node {node} hears no leader of the shard from slot {first}; talus cluster shards"
+        "node {node} has no contact with a leader of the shard from slot {first}; run `talus cluster shards`"
     ))
 }
 
@@ -126,22 +126,22 @@ pub async fn reshard(server: &Server, asked: Reshard) -> Result<Done, Refusal> {
     if !matches!(asked, Reshard::SplitInto(_) | Reshard::SplitAt(_)) && !server.is_split() {
         return Err(Refusal::new(
             Code::Conflict,
-            "this cluster is one shard, which every node has",
+            "the cluster is not sharded, so every node holds all the data",
         )
-        .help("split it first"));
+        .help("split it first with `talus cluster split`"));
     }
     change_plan(&shards, |plan| change(server, &shards.map(), plan, asked)).await?;
     let map = shards.map();
     let message = match asked {
         Reshard::SplitInto(_) | Reshard::SplitAt(_) => {
-            format!("the cluster is to have {} shards", firsts(&map, &map.plan).len())
+            format!("the cluster will have {} shards", firsts(&map, &map.plan).len())
         }
         Reshard::Balance(true) => {
-            "replicas are moved, one at a time, until the nodes have about as much".into()
+            "rebalancing started: replicas move one at a time until the nodes hold similar amounts of data".into()
         }
-        Reshard::Balance(false) => "no more moves are begun, but those that shards need".into(),
+        Reshard::Balance(false) => "rebalancing paused: only moves that restore a voter or empty a node will start".into(),
         Reshard::Move(it) => format!("slots from {}: {it}", it.shard),
-        Reshard::CancelMove => "no replica moves, unless a shard needs that".into(),
+        Reshard::CancelMove => "cancelled: no replica moves except to restore a voter or empty a node".into(),
     };
     Ok(Done { message, id: None, index: None })
 }
@@ -158,12 +158,12 @@ fn change(server: &Server, map: &Map, plan: &mut Plan, asked: Reshard) -> Result
         Reshard::SplitAt(_) => {
             return Err(Refusal::new(
                 Code::BadRequest,
-                format!("a shard splits at a slot from 1 to {}", SLOTS - 1),
+                format!("the split slot must be between 1 and {}", SLOTS - 1),
             ));
         }
         Reshard::Balance(false) | Reshard::CancelMove if server.config.config().shards.balance => {
             return Err(Refusal::new(Code::Conflict, "the setting shards.balance is on")
-                .help("CONFIG SET shards.balance no, at every node"));
+                .help("run `CONFIG SET shards.balance no` on every node"));
         }
         Reshard::Balance(is_on) => {
             plan.is_balancing = is_on;
@@ -178,7 +178,7 @@ fn change(server: &Server, map: &Map, plan: &mut Plan, asked: Reshard) -> Result
             format!("a cluster has at most {SHARDS_MAX} shards"),
         ));
     }
-    check_splittable(server).map(|()| plan.splits.extend(new))
+    check_splittable(&server.shards.load()).map(|()| plan.splits.extend(new))
 }
 
 /// The first slots of all shards, once the plan is carried out.
@@ -193,24 +193,28 @@ fn begin_move(server: &Server, map: &Map, plan: &mut Plan, asked: Move) -> Resul
     let voters = map.rows.get(&asked.shard).ok_or_else(no_shard)?.voting_nodes();
     let layout = planner::layout(&server.shards.load(), &server.config.config(), &plan.leaving);
     match (asked.from, asked.to) {
-        (None, _) | (_, None) => Err(Refusal::new(Code::BadRequest, "a move needs both nodes")),
+        (None, _) | (_, None) => {
+            Err(Refusal::new(Code::BadRequest, "a move needs a source node and a target node"))
+        }
         _ if asked.is_done(&voters) || plan.moving == Some(asked) => Ok(()),
-        _ if plan.moving.is_some() => conflict("another move is under way".into()),
+        _ if plan.moving.is_some() => conflict(
+            "another move is in progress; wait for it or run `talus cluster cancel-move`".into(),
+        ),
         (Some(from), _) if !voters.contains(&from) => {
             conflict(format!("node {from} has no replica of that shard"))
         }
         (_, Some(to)) if voters.contains(&to) => {
-            conflict(format!("node {to} has a replica of that shard"))
+            conflict(format!("node {to} already has a replica of that shard"))
         }
         (_, Some(to)) if !layout.has_room(to, asked.shard) => {
-            conflict(format!("the disk of node {to} has no room for that shard"))
+            conflict(format!("not enough disk space on node {to} for that shard"))
         }
         (_, Some(to)) if !layout.allows(&asked) => conflict(format!(
-            "node {to} takes no replica now, or the shard has no leader or no quorum"
+            "node {to} cannot accept a replica now, or the shard has no leader or no quorum; check `talus cluster status`"
         )),
-        (_, Some(to)) if planner::has_old_learner(map, &asked) => {
-            conflict(format!("node {to} still has the learner of an earlier move"))
-        }
+        (_, Some(to)) if planner::has_old_learner(map, &asked) => conflict(format!(
+            "node {to} still has a learner from an earlier move; retry after it is removed"
+        )),
         _ => {
             plan.moving = Some(asked);
             Ok(())
@@ -223,26 +227,29 @@ fn cancel_move(server: &Server, plan: &mut Plan) -> Result<(), Refusal> {
     if plan.moving.is_some_and(|it| layout.needs(&it)) {
         return Err(Refusal::new(
             Code::Conflict,
-            "its shard needs this move, so it would begin again",
+            "the shard needs this move, so it would restart if cancelled",
         )
-        .help("`talus cluster undrain` lets a node stay that is leaving"));
+        .help("to keep a node that is being removed, run `talus cluster undrain`"));
     }
     (plan.moving, plan.is_balancing) = (None, false);
     Ok(())
 }
 
 /// What knows one log only has to end before the first split.
-pub fn check_splittable(server: &Server) -> Result<(), Refusal> {
-    let store = server.replica.load().current.load_full();
+pub fn check_splittable(shards: &Shards) -> Result<(), Refusal> {
+    let store = shards.system.current.load_full();
     let (level, view) = (store.level(), store.view(0, 0));
     let (why, help) = if view.is_split() {
         return Ok(());
     } else if level < SHARDS_LEVEL {
-        ("a member runs a version that knows no shards", "upgrade all members")
+        ("a member runs a version that does not support sharding", "upgrade all members")
     } else if view.has_backlog().unwrap_or(true) {
-        ("a backlog is kept for replicas of Redis or for watchers", "end it with TALUS BACKLOG 0")
+        (
+            "the backlog for Redis replicas and the change feed is enabled",
+            "disable it with TALUS BACKLOG 0",
+        )
     } else if follow::is_on(&view).unwrap_or(true) {
-        ("a migration runs", "cut over first, or abort it")
+        ("a migration is in progress", "cut over first, or abort it")
     } else {
         return Ok(());
     };
@@ -273,9 +280,9 @@ pub async fn vacate(server: &Server, node: NodeId) -> Result<(), Refusal> {
         }
         if now() > deadline {
             let how = match map.plan.moving {
-                None if lacks_room => "fit on no other disk",
-                None if layout.awaits_node() => "wait for a node that is away or drained",
-                _ => "go on leaving it",
+                None if lacks_room => "do not fit on the disk of any other node",
+                None if layout.awaits_node() => "are waiting for an unreachable or drained node",
+                _ => "are being moved to other nodes",
             };
             return Err(not_vacant(node, left, how));
         }
@@ -285,11 +292,11 @@ pub async fn vacate(server: &Server, node: NodeId) -> Result<(), Refusal> {
 
 fn not_vacant(node: NodeId, left: usize, how: &str) -> Refusal {
     let text = match left {
-        0 => format!("node {node} waits for the end of a split"),
+        0 => format!("node {node} cannot be removed until a split finishes"),
         _ => format!("node {node} still has {left} replicas, which {how}"),
     };
     Refusal::new(Code::Timeout, text)
-        .help(format!("ask again later; or `talus cluster undrain {node}` lets it stay"))
+        .help(format!("retry later, or run `talus cluster undrain {node}` to keep the node"))
 }
 
 /// Whether every shard has a majority without a node, which is to lose its replicas at once.

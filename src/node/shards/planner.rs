@@ -8,21 +8,21 @@ use raft::{NodeId, Status, VOTERS_MAX};
 
 use super::balance::{self, Layout};
 use super::operator::{SHARDS_MAX, check_splittable};
-use super::{PERIOD, change_plan};
+use super::{Context, PERIOD, change_plan};
 use talus_base::config::Config;
+use talus_server::Shards;
 use talus_server::shards::map::{Map, Move, Plan, Row};
-use talus_server::{Server, Shards};
 
 /// A node that has not answered for so long gets no replica, and a move to it is given up.
 const AWAY_AFTER: Duration = Duration::from_secs(10);
 
 /// For as long as the node runs.
-pub(super) async fn run(server: Arc<Server>) {
+pub async fn run(node: Arc<impl Context>) {
     loop {
-        let shards = server.shards.load_full();
+        let shards = node.shards();
         let has_work = shards.map().plan != Plan::default();
         tokio::time::sleep(if has_work { PERIOD } else { 5 * PERIOD }).await;
-        let revised = |plan: &Plan| revise(&server, &shards, plan.clone());
+        let revised = |plan: &Plan| revise(&shards, &node.config(), plan.clone());
         if shards.system.leads() && revised(&shards.map().plan) != shards.map().plan {
             // What fails is tried again, here or by the next leader.
             let _ = change_plan(&shards, |plan| {
@@ -62,20 +62,21 @@ fn hosts(system: &Status) -> BTreeSet<NodeId> {
     if may_vote.len() >= VOTERS_MAX { may_vote } else { &may_vote & &system.voters }
 }
 
-fn revise(server: &Server, shards: &Shards, mut plan: Plan) -> Plan {
-    let (map, config) = (shards.map(), server.config.config());
+/// Removes completed and impossible work from a plan, and adds the next splits and the next move.
+pub fn revise(shards: &Shards, config: &Config, mut plan: Plan) -> Plan {
+    let map = shards.map();
     plan.leaving.retain(|node| shards.system.consensus.glance(|it| it.members.contains_key(node)));
-    let layout = layout(shards, &config, &plan.leaving);
+    let layout = layout(shards, config, &plan.leaving);
     // Nothing waits for a shard that is down, or is being copied.
     let is_splitting =
         |plan: &Plan| plan.splits.iter().any(|slot| layout.is_up(*slot) && !map.moves(*slot));
     plan.splits.retain(|slot| !map.rows.contains_key(slot));
     if !is_splitting(&plan) {
         let room = SHARDS_MAX.saturating_sub(map.rows.len() + plan.splits.len());
-        let unasked = unasked_splits(shards, &map, &config).into_iter();
+        let unasked = unasked_splits(shards, &map, config).into_iter();
         plan.splits.extend(unasked.filter(|slot| layout.is_up(*slot)).take(room));
     }
-    if !plan.splits.is_empty() && check_splittable(server).is_err() {
+    if !plan.splits.is_empty() && check_splittable(shards).is_err() {
         plan.splits.clear();
     }
     plan.moving = plan.moving.filter(|it| layout.keeps(it));

@@ -1,5 +1,4 @@
-//! What the host of replicas and the leader of a shard decide. Nothing is changed here and nothing waited for, so the
-//! simulation goes by the same rules as the server.
+//! What the host of replicas and the leader of a shard decide. Nothing is changed here and nothing waited for.
 //!
 //! Invariants
 //! * No replica begins empty while an older one at its node has its first slot: that may yet bear it, which spares a
