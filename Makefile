@@ -1,129 +1,145 @@
-# `make run` and `make test` install what a fresh Debian 12 lacks; there is no third step.
+# `make run` and `make test` install what a fresh Debian 12 lacks. CONTRIBUTING.md describes the targets.
 
 CHECKOUT := $(dir $(abspath $(lastword $(MAKEFILE_LIST))))
-# Outside the checkout, so that a fresh clone does not compile RocksDB again.
+# Outside the checkout, so that a fresh clone does not compile its dependencies again.
 CACHE  := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/talus
 VALKEY_VERSION := 9.1.0
-VALKEY := $(CACHE)/valkey-$(VALKEY_VERSION)/bin/valkey-server
+VALKEY := $(CACHE)/valkey-server-$(VALKEY_VERSION)/bin/valkey-server
 # Its `serve s3` is the object store of the tests.
 RCLONE_VERSION := 1.73.3
 RCLONE := $(CACHE)/rclone-$(RCLONE_VERSION)/bin/rclone
+NEXTEST_VERSION := 0.9.143
 DENY_VERSION := 0.19.0
 DENY := $(CACHE)/cargo-deny-$(DENY_VERSION)/bin/cargo-deny
 export CARGO_TARGET_DIR ?= $(CACHE)/target
-export PATH := $(CHECKOUT).cargo/unity:$(PATH)
-export TALUS_VALKEY ?= $(VALKEY)
-export TALUS_RCLONE ?= $(RCLONE)
+TALUS_VALKEY ?= $(VALKEY)
+TALUS_RCLONE ?= $(RCLONE)
 
 BUILD_PACKAGES := gcc g++ make libclang-dev
 TEST_PACKAGES  := redis-server redis-tools curl iproute2 python3-pip python3-venv e2fsprogs mount strace tcl
-TEST_PACKAGES  += prometheus prometheus-redis-exporter gettext-base chromium
+TEST_PACKAGES  += prometheus prometheus-redis-exporter gettext-base chromium xz-utils
 # The smoke suite needs the first two, all faults of the full one the rest.
 JEPSEN_PACKAGES := iproute2 nftables
 JEPSEN_FULL_PACKAGES := $(JEPSEN_PACKAGES) iptables strace e2fsprogs mount etcd-server redis-server
 BENCH_PACKAGES := redis-server redis-tools curl etcd-server etcd-client strace
-# Clients for tests/clients.rs, which looks for them here. Node.js 18 of Debian 12 is enough for them.
-CLIENTS := $(abspath $(CARGO_TARGET_DIR)/..)/clients
+# Clients for tests/clients/. Node.js 18 of Debian 12 is enough for them.
+CLIENTS := $(CACHE)/clients
 PYTHON_CLIENTS := redis==8.1.0 celery[redis]==5.7.0 kombu==5.7.0 rq==3.1.0 django==5.2.20 flask==3.1.3 \
   flask-caching==2.5.1 cachelib==0.17.2 flask-session==0.8.0 opentelemetry-proto==1.46.2
 NODE_CLIENTS := redis@5.12.1 ioredis@5.9.2 bullmq@6.9.0 redlock@4.2.0 socket.io@4.8.4 socket.io-client@4.8.4 \
   @socket.io/redis-adapter@8.3.0 playwright-core@1.56.1 axe-core@4.14.1
-# One profile for everything: another one would be another build of RocksDB.
-CARGO_FLAGS := --workspace --locked --release
+SETUP := $(CHECKOUT).cargo/setup
+install = @$(SETUP)/packages.sh $(1)
+# PROGRAM, PACKAGE, VERSION: installs the package from conda-forge unless the program exists.
+fetch = @[ -x $(1) ] || $(SETUP)/conda.sh $(CACHE)/$(2)-$(3) $(2)=$(3)
+# Follows a step that provides a test tool. Tests without their tool are skipped, except in CI.
+OPTIONAL := $(if $(filter true,$(CI))$(TALUS_TEST_ALL),,|| true)
+# Precedes a command that must link RocksDB statically.
+WITH_STATIC_ROCKSDB := rocksdb=$$($(SETUP)/rocksdb.sh $(CACHE) static) && env $$rocksdb
+# Always the whole workspace: another selection enables other features, and so compiles dependencies again.
+CARGO_FLAGS := --workspace --locked
+INTEGRATION := cargo test $(CARGO_FLAGS) --test integration
+DEBUG := $(CARGO_TARGET_DIR)/debug
 RELEASE := $(CARGO_TARGET_DIR)/release
 # A build with known bugs, kept apart from the one that people use.
 MUTANTS := $(CACHE)/mutants/talus
 # Reports of every run but the smoke suite's, of which the last are kept.
 JEPSEN_OUT ?= $(CACHE)/jepsen
 NOW := $(shell date +%Y%m%dT%H%M%S)
-SMOKE := rm -rf $(JEPSEN_OUT)/smoke && \
-  $(RELEASE)/talus-jepsen suite smoke --talus $(RELEASE)/talus --out $(JEPSEN_OUT)/smoke
+smoke = rm -rf $(JEPSEN_OUT)/smoke && \
+  $(1)/talus-jepsen suite smoke --talus $(1)/talus --out $(JEPSEN_OUT)/smoke
 # Out of the source package of Debian's redis-server.
 REDIS_TESTS := $(CACHE)/redis-tests
-COMPAT := tests/compatibility/run.py --talus $(RELEASE)/talus --tests $(REDIS_TESTS)
+COMPAT := tests/compatibility/run.py --tests $(REDIS_TESTS)
 ARGS ?=
 
-.PHONY: run build dist test quick differential compat lint audit doc docs jepsen jepsen-full jepsen-mutants simulate bench fix
-.PHONY: upgrade relatives setup setup-test setup-compat setup-node setup-clients setup-jepsen setup-jepsen-full setup-bench
+.PHONY: run build dist test test-full one quick differential compat lint audit doc docs jepsen jepsen-full jepsen-mutants simulate bench fix
+.PHONY: harness upgrade relatives setup setup-lint setup-nextest setup-test setup-compat setup-node setup-clients setup-jepsen setup-jepsen-full setup-bench
 
 run: build
 	$(RELEASE)/talus serve $(ARGS)
 
 build: setup
-	cargo build --locked --release --workspace
+	cargo build --locked --release --bin talus
 
 # For production: faster than `build`, and takes about an hour more on two slow cores.
 LLVM = $(shell rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')
 dist: setup
 	$(call install,llvm-$(LLVM) redis-server redis-tools)
-	cargo build $(CARGO_FLAGS) --bins --example load
-	benches/dist.sh $(RELEASE) llvm-profdata-$(LLVM)
+	cargo build --locked --release --bin talus --example load
+	$(WITH_STATIC_ROCKSDB) benches/dist.sh $(RELEASE) llvm-profdata-$(LLVM)
 
-# Everything is installed, so that a test for which something is missing fails. `make test TALUS_TEST_ALL=`
-# skips it, such as what needs root.
-test: export TALUS_TEST_ALL ?= 1
-test: setup-test setup-jepsen setup-compat lint doc
-	TALUS=$(RELEASE)/talus cargo nextest run $(CARGO_FLAGS) --no-fail-fast
+# .config/nextest.toml lists the tests that only `make test-full` runs.
+test: setup-test setup-jepsen setup-compat lint
+	cargo nextest run $(CARGO_FLAGS) $(NEXTEST_ARGS)
 	cargo test $(CARGO_FLAGS) --doc --quiet
-	if [ -d $(REDIS_TESTS) ]; then $(COMPAT) --fast; else echo "skipped: Redis's own tests"; fi
-	cargo fetch --locked --quiet # the licences of all crates are packed, without a network
-	tests/packages/install.sh $(RELEASE)/talus deb
-	$(SMOKE)
+	@if [ -d $(REDIS_TESTS) ] && command -v tclsh >/dev/null; then $(COMPAT) --talus $(DEBUG)/talus --fast; \
+	  else echo "skipped: Redis's own tests (they need its source package and tclsh)"; false $(OPTIONAL); fi
+	$(call smoke,$(DEBUG))
 
-# While one writes a command: what lies below the commands stays optimised, they are not.
-QUICK := cargo --config profile.release.package.talus.opt-level=0 \
-  --config profile.release.package.talus.codegen-units=16 test --release --locked --quiet
-quick: setup
-	$(QUICK) --lib --test tidy --test golden --no-run
-	$(QUICK) --lib commands::
-	$(QUICK) --test tidy
-	$(QUICK) --test golden in_process
+test-full: NEXTEST_ARGS := --ignore-default-filter
+test-full: test doc static
+	cargo fetch --locked --quiet # the licences of all crates are packed, without a network
+	tests/packages/install.sh $(STATIC) deb
+
+# The integration tests whose names contain TEST, or those of a crate: make one CRATE=talus-commands TEST=hashes::
+one: setup setup-nextest
+	$(if $(CRATE),,cargo build $(CARGO_FLAGS) --bin talus --example next)
+	cargo nextest run $(if $(CRATE),--locked --package $(CRATE),$(CARGO_FLAGS) --test integration) \
+	  --ignore-default-filter $(TEST)
+
+# What a new command needs: its row and its golden script.
+quick:
+	@$(MAKE) --no-print-directory one TEST="tidy:: in_process"
 
 # Random sessions for ten minutes, or so long: make differential SECONDS=3600. Of one group: GROUP=hash
 differential: setup-test
 	DIFFERENTIAL_SECONDS=$(or $(SECONDS),600) $(if $(GROUP),DIFFERENTIAL=$(GROUP)) \
-	  cargo test $(CARGO_FLAGS) --test differential -- --nocapture
+	  $(INTEGRATION) differential:: -- --nocapture
 
 # Redis's own tests, all of them; some units: make compat ARGS="type/hash keyspace"
 compat: build setup-test $(REDIS_TESTS)
-	$(COMPAT) $(ARGS)
+	$(COMPAT) --talus $(RELEASE)/talus $(ARGS)
 
 # A rolling upgrade from another commit and back, under load: make upgrade FROM=HEAD~5; from a binary: PREVIOUS=/path/talus.
-# That commit gets a target directory of its own, RocksDB included: cargo would take its files for those of this one.
+# That commit gets a target directory of its own: cargo would take its files for those of this one.
 FROM ?= HEAD~1
 OLDER := $(CACHE)/previous
 upgrade: setup
 ifndef PREVIOUS
 	rm -rf $(OLDER)/source && mkdir -p $(OLDER)/source && git archive $(FROM) | tar -xm -C $(OLDER)/source
-	cd $(OLDER)/source && CARGO_TARGET_DIR=$(OLDER)/target cargo build --locked --release --bin talus
+	cd $(OLDER)/source && $(WITH_STATIC_ROCKSDB) CARGO_TARGET_DIR=$(OLDER)/target cargo build --locked --release --bin talus
 endif
 	TALUS_PREVIOUS=$(abspath $(or $(PREVIOUS),$(OLDER)/target/release/talus)) \
-	  cargo test $(CARGO_FLAGS) --test cluster rolling:: -- --ignored
+	  $(INTEGRATION) rolling:: -- --ignored
 
 # The ways in from Kvrocks and from later versions of Redis, which come from conda-forge: a gigabyte.
 LATER_REDIS := $(foreach version,7.4.0 8.6.2 8.8.0,$(CACHE)/redis-server-$(version))
 KVROCKS := $(CACHE)/kvrocks-2.14.0
 relatives: setup $(LATER_REDIS) $(KVROCKS)
 	TALUS_LATER_REDIS="$(LATER_REDIS:=/bin/redis-server)" TALUS_KVROCKS=$(KVROCKS)/bin/kvrocks \
-	  cargo test $(CARGO_FLAGS) --test cluster relatives:: -- --ignored
+	  $(INTEGRATION) relatives:: -- --ignored
 
 $(LATER_REDIS) $(KVROCKS):
-	micromamba create --quiet --yes --prefix $@ --override-channels --channel conda-forge \
-	  $$(echo $(@F) | sed 's/-\([0-9]\)/=\1/')
+	$(SETUP)/conda.sh $@ $$(echo $(@F) | sed 's/-\([0-9]\)/=\1/')
 
 # As many seeds as fit: make simulate ARGS="--minutes 240"; one again: ARGS="--first 17 --seeds 1".
 simulate: setup
-	cargo build $(CARGO_FLAGS) --bin talus-simulation
+	cargo build --locked --release --package talus-simulation
 	$(RELEASE)/talus-simulation $(or $(ARGS),--first $$(date +%s)000 --minutes 60)
 
-lint: setup $(DENY)
+# compare.sh is older than this check.
+SHELL_SCRIPTS = $(filter-out benches/compare.sh,$(wildcard .ci/run .cargo/setup/*.sh benches/*.sh conf/*/*.sh tests/*/*.sh))
+lint: setup setup-lint
 	cargo fmt --all --check
+	@if command -v shellcheck >/dev/null; then shellcheck --external-sources $(SHELL_SCRIPTS); \
+	  else echo "skipped: shellcheck"; false $(OPTIONAL); fi
 	@if [ -x $(DENY) ]; then $(DENY) --locked --workspace check bans licenses sources; \
 	  else echo "skipped: licences and versions with known advisories (deny.toml)"; fi
 	cargo clippy $(CARGO_FLAGS) --all-targets -- -D warnings
 
 # All of RustSec's advisories, as they are today. It needs GitHub, so it is no part of `make test`.
-audit: $(DENY)
+audit: setup-lint
 	$(DENY) --locked --workspace check advisories
 
 doc: setup
@@ -134,68 +150,51 @@ BOOK ?= $(CACHE)/book
 docs: build
 	$(RELEASE)/talus docs $(BOOK)
 
-# Real clusters, faults, checkers: jepsen/README.md. ARGS="--seed 7" repeats a suite.
-jepsen: build setup-jepsen
-	$(SMOKE) $(ARGS)
+harness: build
+	cargo build --locked --release --package talus-jepsen
 
-jepsen-full: build setup-jepsen-full
+# Real clusters, faults, checkers: jepsen/README.md. ARGS="--seed 7" repeats a suite.
+jepsen: harness setup-jepsen
+	$(call smoke,$(RELEASE)) $(ARGS)
+
+jepsen-full: harness setup-jepsen-full
 	$(RELEASE)/talus-jepsen suite full --talus $(RELEASE)/talus --out $(JEPSEN_OUT)/full-$(NOW) $(ARGS)
 
-jepsen-mutants: build setup-jepsen-full
-	cargo build $(CARGO_FLAGS) --bins --features mutants
+jepsen-mutants: harness setup-jepsen-full
+	cargo build --locked --release --bin talus --features mutants
 	@mkdir -p $(dir $(MUTANTS)) && mv $(RELEASE)/talus $(MUTANTS)
-	cargo build $(CARGO_FLAGS) --bins
+	cargo build --locked --release --bin talus
 	$(RELEASE)/talus-jepsen mutants --talus $(MUTANTS) --out $(JEPSEN_OUT)/mutants-$(NOW) $(ARGS)
 
 # Of what `make dist` has built: make bench BUILD=dist
 BUILD ?= release
 bench: setup-bench
-	cargo build $(CARGO_FLAGS) --bins --example load
+	cargo build --locked --release --bin talus --example load
 	benches/compare.sh $(CARGO_TARGET_DIR)/$(BUILD) $(ARGS)
 
-fix:
+fix: setup
 	cargo fmt --all
 	cargo clippy $(CARGO_FLAGS) --all-targets --fix --allow-dirty
 
-# Debian packages are installed only when one is missing, and only then is root needed.
-define install
-	@missing=""; for p in $(1); do dpkg -s $$p >/dev/null 2>&1 || missing="$$missing $$p"; done; \
-	if [ -n "$$missing" ]; then \
-	  sudo=""; [ "$$(id -u)" = 0 ] || sudo=sudo; \
-	  echo "installing:$$missing"; \
-	  $$sudo apt-get update -qq && $$sudo env DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 \
-	    apt-get install -y -qq --no-install-recommends $$missing >/dev/null; \
-	fi
-endef
-
 setup:
 	$(call install,$(BUILD_PACKAGES))
+	@$(SETUP)/configure.sh $(CACHE) TALUS_VALKEY=$(TALUS_VALKEY) TALUS_RCLONE=$(TALUS_RCLONE) TALUS_CLIENTS=$(CLIENTS)
 
-setup-test: setup
-	$(call install,$(TEST_PACKAGES))
-	@command -v cargo-nextest >/dev/null || cargo install --locked cargo-nextest
-	@$(MAKE) --no-print-directory $(VALKEY) $(RCLONE)
+setup-lint:
+	$(call install,shellcheck) $(OPTIONAL)
+	$(call fetch,$(DENY),cargo-deny,$(DENY_VERSION)) $(OPTIONAL)
+
+setup-nextest:
+	@command -v cargo-nextest >/dev/null || cargo install --locked --debug cargo-nextest@$(NEXTEST_VERSION)
+
+# Debian 12 has no Valkey, and its rclone cannot serve S3.
+setup-test: setup setup-nextest
+	$(call install,$(TEST_PACKAGES)) $(OPTIONAL)
+	$(call fetch,$(TALUS_VALKEY),valkey-server,$(VALKEY_VERSION)) $(OPTIONAL)
+	$(call fetch,$(TALUS_RCLONE),rclone,$(RCLONE_VERSION)) $(OPTIONAL)
 	@command -v npm >/dev/null || $(MAKE) --no-print-directory setup-node
 	@[ "$$(cat $(CLIENTS)/versions 2>/dev/null)" = "$(PYTHON_CLIENTS) $(NODE_CLIENTS)" ] || \
 	  $(MAKE) --no-print-directory setup-clients
-
-# In no package of Debian 12, but in conda-forge. Without it the two tests that need it fail.
-$(VALKEY):
-	@command -v micromamba >/dev/null && micromamba create --quiet --yes --prefix $(abspath $(@D)/..) \
-	  --override-channels --channel conda-forge valkey-server=$(VALKEY_VERSION) >/dev/null || \
-	  echo "Valkey could not be fetched by micromamba: install that, or set TALUS_VALKEY to a valkey-server"
-
-# That of Debian 12 does not serve S3 yet.
-$(RCLONE):
-	@command -v micromamba >/dev/null && micromamba create --quiet --yes --prefix $(abspath $(@D)/..) \
-	  --override-channels --channel conda-forge rclone=$(RCLONE_VERSION) >/dev/null || \
-	  echo "rclone could not be fetched by micromamba: install that, or set TALUS_RCLONE to an rclone"
-
-# To compile it would take longer than all the rest of `make lint`.
-$(DENY):
-	@command -v micromamba >/dev/null && micromamba create --quiet --yes --prefix $(abspath $(@D)/..) \
-	  --override-channels --channel conda-forge cargo-deny=$(DENY_VERSION) >/dev/null || \
-	  echo "cargo-deny could not be fetched by micromamba: install that, or name one: make DENY=PATH"
 
 # Few machines list sources of packages, so those that this one has are read from lists of our own, which
 # change nothing for anybody else.
@@ -213,22 +212,21 @@ $(REDIS_TESTS):
 
 # Without a network, or where Debian's sources cannot be had, they are missing.
 setup-compat:
-	@[ -d $(REDIS_TESTS) ] || $(MAKE) --no-print-directory $(REDIS_TESTS) || [ -z "$$TALUS_TEST_ALL" ]
+	@[ -d $(REDIS_TESTS) ] || $(MAKE) --no-print-directory $(REDIS_TESTS) $(OPTIONAL)
 
 # Apart from the other packages: another Node.js than Debian's brings its own npm.
 setup-node:
-	$(call install,nodejs npm)
+	$(call install,nodejs npm) $(OPTIONAL)
 
 setup-clients:
 	@mkdir -p $(CLIENTS)
 	@python3 -m venv $(CLIENTS)/venv && \
 	  $(CLIENTS)/venv/bin/pip install --quiet --disable-pip-version-check $(PYTHON_CLIENTS) && \
 	  npm install --prefix $(CLIENTS) --no-audit --no-fund --no-save --ignore-scripts --loglevel error $(NODE_CLIENTS) && \
-	  echo "$(PYTHON_CLIENTS) $(NODE_CLIENTS)" >$(CLIENTS)/versions || \
-	  echo "client libraries could not be fetched: what needs them fails"
+	  echo "$(PYTHON_CLIENTS) $(NODE_CLIENTS)" >$(CLIENTS)/versions $(OPTIONAL)
 
 setup-jepsen:
-	$(call install,$(JEPSEN_PACKAGES))
+	$(call install,$(JEPSEN_PACKAGES)) $(OPTIONAL)
 
 setup-jepsen-full:
 	$(call install,$(JEPSEN_FULL_PACKAGES))

@@ -12,11 +12,6 @@ profdata=${2:?llvm-profdata of the version that rustc has}
 dist=$(dirname "$release")/dist
 profiles=$dist/profiles
 
-# RocksDB would be the same again, after half an hour.
-# shellcheck disable=SC2012 # cargo has named them
-ROCKSDB_LIB_DIR=$(dirname "$(ls -t "$release"/build/librocksdb-sys-*/out/librocksdb.a | head -n 1)")
-export ROCKSDB_LIB_DIR ROCKSDB_STATIC=1
-
 # RUSTC_OPTION...: for our own crates alone, so that the others are compiled once
 build() {
   printf '#!/bin/sh\nexec "$@" %s\n' "${*@Q}" >"$dist/rustc"

@@ -118,6 +118,10 @@ for binary in "${@:3}"; do
     *AArch64*) machine=aarch64 ARCH=arm64 ;;
     *) echo "$binary is neither for x86-64 nor for arm64" >&2 && exit 1 ;;
   esac
+  if [[ $(readelf -d "$binary") == *librocksdb* ]]; then
+    echo "$binary needs a shared RocksDB library; build a self-contained binary with make static or make dist" >&2
+    exit 1
+  fi
   rm -rf "$tree"
   "$kind"
   echo "built: the $kind for $ARCH in $out"

@@ -2,8 +2,9 @@
 
 OUT ?= target/packages
 # Nothing is built for binaries that are given: make deb BINARIES="PATH...". The first must run on this machine.
-BUILDS := $(if $(BINARIES),,build)
-BINARIES ?= $(RELEASE)/talus
+BUILDS := $(if $(BINARIES),,static)
+STATIC := $(CARGO_TARGET_DIR)/static/talus
+BINARIES ?= $(STATIC)
 ARM64 := aarch64-unknown-linux-gnu
 
 KUBERNETES_VERSION := 1.34.3
@@ -13,7 +14,12 @@ CONTAINER_TOOLS_VERSIONS := $(foreach it,server node client,kubernetes-$(it)=$(K
   kubernetes-helm=4.2.0 coredns=1.8.4 docker-compose=5.5.1
 DEBIAN := $(CACHE)/debian-12
 
-.PHONY: tarball deb rpm image arm64 release test-packages
+.PHONY: static tarball deb rpm image arm64 release test-packages
+
+# The server of `make build`, but self-contained.
+static: setup
+	$(WITH_STATIC_ROCKSDB) cargo build --locked --release --bin talus
+	install -D $(RELEASE)/talus $(STATIC)
 
 tarball deb rpm image: $(BUILDS)
 	$(call install,binutils g++ gettext-base python3 $(NEEDS_$@))
@@ -26,7 +32,8 @@ NEEDS_image := buildah
 arm64: setup
 	$(call install,g++-aarch64-linux-gnu)
 	$(if $(RUSTC),,rustup target add $(ARM64))
-	JEMALLOC_SYS_WITH_LG_PAGE=16 RUSTFLAGS="-C linker=aarch64-linux-gnu-gcc -C target-feature=+crc,+aes" \
+	PATH="$(CHECKOUT).cargo/unity:$$PATH" ROCKSDB_COMPILE=1 ROCKSDB_STATIC=1 \
+	  JEMALLOC_SYS_WITH_LG_PAGE=16 RUSTFLAGS="-C linker=aarch64-linux-gnu-gcc -C target-feature=+crc,+aes" \
 	  cargo build --locked --release --bin talus --target $(ARM64)
 
 # All that is published, in a directory of its own.
@@ -59,4 +66,4 @@ $(DEBIAN):
 	rm -rf $@.new && debootstrap --variant=minbase --include=systemd-sysv,dbus bookworm $@.new >/dev/null && mv $@.new $@
 
 $(CONTAINER_TOOLS):
-	micromamba create --quiet --yes --prefix $@ --override-channels --channel conda-forge $(CONTAINER_TOOLS_VERSIONS) >/dev/null
+	$(SETUP)/conda.sh $@ $(CONTAINER_TOOLS_VERSIONS)
