@@ -9,4 +9,4 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$HOME/.cache/talus/target}
-KILLS=${1:-100} cargo test --release --workspace --test clients doors:: -- --nocapture --test-threads=3
+KILLS=${1:-100} cargo test --release --workspace --test integration clients::doors:: -- --nocapture --test-threads=3

@@ -29,8 +29,16 @@ pub fn until(what: &str, mut holds: impl FnMut() -> bool) -> Duration {
 }
 
 /// The path of an outside tool, from an environment variable such as `TALUS_VALKEY`.
+///
+/// It is read at compile time, as `#[needs]` does, because nextest ignores `.cargo/local.toml`.
 pub fn installed(variable: &str) -> PathBuf {
-    std::env::var_os(variable).unwrap_or_else(|| panic!("{variable} is not set")).into()
+    let path = match variable {
+        "TALUS_CLIENTS" => option_env!("TALUS_CLIENTS"),
+        "TALUS_RCLONE" => option_env!("TALUS_RCLONE"),
+        "TALUS_VALKEY" => option_env!("TALUS_VALKEY"),
+        _ => None,
+    };
+    path.unwrap_or_else(|| panic!("{variable} was not set at compile time")).into()
 }
 
 /// A process of `talus serve`. Dropping it kills it.

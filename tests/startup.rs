@@ -155,7 +155,7 @@ fn a_node_whose_files_are_gone_does_not_begin_anew() {
     let gone: [(&[&str], &str); 5] = [
         (&["life-1/log", "life-1/shard-0"], "life-1/log: missing"),
         (&["life-1/log"], "life-1/log: missing"),
-        (&["life-1/log/*"], "the log of this node is missing"),
+        (&["life-1/log/*"], "the Raft log of this node is missing"),
         (&["life-1/shard-0"], "life-1/shard-0: missing"),
         (&["CURRENT"], "CURRENT: missing"),
     ];
@@ -187,7 +187,7 @@ fn a_copy_goes_on_only_if_the_original_is_gone() {
     let (copy, port) = (dir.path().join("copy"), node.port.to_string());
     assert!(Command::new("cp").arg("-a").args([node.dir(), &copy]).status().unwrap().success());
     let before = contents(&copy);
-    assert_refused(&["--port", &port, "--data-dir", copy.to_str().unwrap()], "a copy of the");
+    assert_refused(&["--port", &port, "--data-dir", copy.to_str().unwrap()], "a copy of this node");
     assert_eq!(contents(&copy), before, "something was written");
     let moved = dir.path().join("moved");
     std::fs::rename(node.dir(), &moved).unwrap();

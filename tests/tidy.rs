@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 use talus::commands::introspection::syntax::{Argument, Kind, parse};
 use talus::commands::{Arity, Command, by_id, names};
@@ -134,8 +135,13 @@ fn missing(row: &'static Command, scripts: &str) -> Vec<String> {
 /// The file in which the row is.
 fn table_of(row: &Command) -> PathBuf {
     let name = format!("(\"{}\"", row.name);
-    let has_row = |path: &PathBuf| std::fs::read_to_string(path).unwrap().contains(&name);
-    files_below("src/commands", "rs").into_iter().find(has_row).unwrap_or_default()
+    static TABLES: LazyLock<Vec<(String, PathBuf)>> = LazyLock::new(|| {
+        let read = |path: PathBuf| (std::fs::read_to_string(&path).unwrap(), path);
+        let files = files_below("src/commands", "rs").into_iter().map(read);
+        files.filter(|(text, _)| text.contains("Command::")).collect()
+    });
+    let table = TABLES.iter().find(|(text, _)| text.contains(&name));
+    table.map(|(_, path)| path.clone()).unwrap_or_default()
 }
 
 fn documented_arity(row: &Command) -> Arity {

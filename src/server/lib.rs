@@ -239,7 +239,9 @@ impl Server {
 
 /// What a request or its reply hears that found no room in time.
 fn no_room() -> ReplyError {
-    ReplyError::Busy("clients hold too much: limits.clients_bytes_max".into())
+    ReplyError::Busy(
+        "client buffer memory limit reached; retry later or raise limits.clients_bytes_max".into(),
+    )
 }
 
 impl Gatekeeper for Server {

@@ -47,7 +47,9 @@ impl Script {
         let mut command = Command::new(interpreter);
         command.arg(format!("tests/clients/{name}.{extension}"));
         command.args(args).args(ports.iter().map(u16::to_string));
-        command.env("PYTHONDONTWRITEBYTECODE", "1");
+        command
+            .env("PYTHONDONTWRITEBYTECODE", "1")
+            .env("TALUS_CLIENTS", installed("TALUS_CLIENTS"));
         // In a group of its own, so that its workers can be ended with it.
         command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped());
         Self { child: command.spawn().unwrap() }

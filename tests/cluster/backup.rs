@@ -216,7 +216,7 @@ fn damage_and_wrong_keys_are_named_and_the_next_backup_shares_no_damage() {
         let text = String::from_utf8_lossy(&std::fs::read(object).unwrap()).into_owned();
         assert!(!text.contains("confidential") && !text.contains("rocksdb"), "{object:?}");
     }
-    backups.read("verify", &[], 1, &["no key is given"]);
+    backups.read("verify", &[], 1, &["no key file is configured"]);
     backups.read("verify", &["--key-file", &other], 1, &["another key"]);
     backups.read("verify", &["--key-file", &key], 0, &["6 keys"]);
 
@@ -278,7 +278,7 @@ fn a_follower_archives_what_its_leader_does_not() {
     cluster.join(&["--replica", "--backup-location", &backups.location]);
     cluster.await_health();
     let [leader, follower] = &cluster.nodes[..] else { unreachable!() };
-    backups.ask(leader, &["create"], 3, &["has no location"]);
+    backups.ask(leader, &["create"], 3, &["has no backup location"]);
     backups.create(follower);
     leader.say("SET key 1");
     assert_eq!(follower.say("GET key"), "1");
@@ -323,7 +323,7 @@ fn the_log_waits_for_a_location_that_fails_but_not_for_ever() {
     backups.fail_during(|| {
         fill(&node, "kept", 25);
         node.say("BGREWRITEAOF");
-        until("a warning", || warns(&node, "fails at the location"));
+        until("a warning", || warns(&node, "cannot use the backup location"));
         until("the rewrite", || node.info("aof_rewrite_in_progress") == "0");
         backups.ask(&node, &["create"], 1, &["no backup was taken", "Not a directory"]);
     });

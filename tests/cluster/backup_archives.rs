@@ -72,11 +72,11 @@ fn a_backup_from_before_all_splits_leads_to_any_moment_after_them() {
     backups.read("verify", &["--to-time", &later], 1, &["no entry that is later"]);
 
     backups.read("verify", &["--to-index", &index], 0, &[&digest]);
-    let listed = backups.read("list", &[], 0, &["go by time"]);
+    let listed = backups.read("list", &[], 0, &["sharded cluster with --to-time"]);
     let last = listed.split(" can be restored").next().unwrap().rsplit(' ').next().unwrap();
     backups.read("verify", &["--to-index", last], 0, &[" 4 keys"]);
     let split = (last.parse::<u64>().unwrap() + 1).to_string();
-    backups.read("verify", &["--to-index", &split], 1, &["an index names no state"]);
+    backups.read("verify", &["--to-index", &split], 1, &["each shard has its own log"]);
 
     assert_eq!(node.say("FLUSHALL"), "OK");
     await_archives(&cluster);
@@ -142,7 +142,7 @@ fn archives_outlast_a_leader_are_pruned_and_a_missing_segment_is_refused() {
     await_archives(&cluster);
     drop(cluster);
     assert_eq!(restored(&backups, &[]), ["4"; 4]);
-    backups.read("verify", &["--to-index", "1000000"], 1, &["an index names no state"]);
+    backups.read("verify", &["--to-index", "1000000"], 1, &["each shard has its own log"]);
 
     let lost = backups.objects("shards/8192/log").into_iter().filter(|it| !whole.contains(it));
     lost.for_each(|segment| std::fs::remove_file(segment).unwrap());
@@ -193,7 +193,7 @@ fn idle_shards_ask_nothing_of_the_location_and_a_gap_in_one_is_told() {
         // Any request would fail, and the archives would not come up to date.
         await_archives(&cluster);
         fill(node, "{a}", 100);
-        until("a warning", || warns(node, "fails at the location"));
+        until("a warning", || warns(node, "cannot use the backup location"));
         until("the age", || metric(node, "backup_archive_age_seconds") > Some(6.0));
     });
     until("word of the gap", || warns(node, "of the shard from slot 8192 has a gap"));

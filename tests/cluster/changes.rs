@@ -41,7 +41,7 @@ impl Watcher {
 
 fn start(voters: usize) -> Cluster {
     let cluster = Cluster::start(voters);
-    assert!(cluster.nodes[0].say("TALUS CHANGES").starts_with("NOTKEPT no changes are kept"));
+    assert!(cluster.nodes[0].say("TALUS CHANGES").starts_with("NOTKEPT the change backlog is"));
     assert_eq!(cluster.nodes[0].say("TALUS BACKLOG 10000000"), "OK");
     cluster
 }
@@ -104,8 +104,8 @@ fn a_watcher_is_told_only_what_it_may_read_and_what_is_whole() {
     assert!(late.next()[0].starts_with("NOTKEPT the changes after log index"));
     let status = ureq::get(url_at(node.port, &format!("/v1/changes?after={}", late.cursor))).call();
     assert!(matches!(status, Err(ureq::Error::StatusCode(410))), "{status:?}");
-    assert!(node.say("TALUS CHANGES AFTER 999999").starts_with("NOTKEPT the log has only come"));
-    assert!(node.say("TALUS CHANGES AFTER abc-1").starts_with("NOTKEPT the cursor is of another"));
+    assert!(node.say("TALUS CHANGES AFTER 999999").starts_with("NOTKEPT the position is beyond"));
+    assert!(node.say("TALUS CHANGES AFTER abc-1").starts_with("NOTKEPT the cursor belongs to"));
 }
 
 /// Name, id and data of the events of a node, until it breaks off.

@@ -13,7 +13,7 @@ use ureq::http::{Request, Response};
 use super::redis_server::{Flavor, RedisServer};
 use super::shards::{await_steady, await_votes};
 use super::shards_faults::fill_with;
-use crate::processes::{Cluster, Node, free_port, url_at};
+use crate::processes::{Cluster, Node, free_port, installed, url_at};
 
 /// Somebody who sends the same headers with every request.
 #[derive(Clone)]
@@ -132,7 +132,7 @@ fn commands_have_the_rights_of_their_user_at_every_member() {
         here.run(&binary),
         json!([{"status": "OK"}, r"\x00é", {"number": "9007199254740993"}])
     );
-    assert_says(here.batch(json!({ "commands": ["DEL n"] })), "DEL may change something");
+    assert_says(here.batch(json!({ "commands": ["DEL n"] })), "DEL is not a read-only");
     assert_says(here.run(&["SETRANGE long 3000000 x", "GET long"]), "too long");
 
     here.run(&["ACL SETUSER ann on >geheim ~app:* +info +@read +client|list"]);
@@ -144,11 +144,11 @@ fn commands_have_the_rights_of_their_user_at_every_member() {
     let at_leader = |it| json!({ "commands": [it], "members": [cluster.id(1 - follower)] });
     assert_says(ann.batch(at_leader("CLIENT LIST")), "user=ann");
     assert_says(ann.batch(at_leader("SLOWLOG GET")), "NOPERM");
-    assert_says(here.batch(at_leader("GET n")), "not sent to other members");
+    assert_says(here.batch(at_leader("GET n")), "cannot run on other members");
 
     cluster.nodes[follower].say("CONFIG SET requirepass secret");
-    assert_says(here.run(&["GET n"]), "needs the password");
-    assert_says(here.batch(at_leader("SLOWLOG GET")), "needs the password");
+    assert_says(here.run(&["GET n"]), "requires a user's password");
+    assert_says(here.batch(at_leader("SLOWLOG GET")), "requires a user's password");
     assert_eq!(here.user("default:secret").run(&["EXISTS n"]), json!([1]));
 }
 
@@ -172,7 +172,7 @@ fn the_token_opens_no_data_that_is_protected() {
     assert_eq!(operator.run(&["DBSIZE"]), json!([0]));
     assert_says(there.user("default:any").run(&["DBSIZE"]), "password is wrong");
     node.say("CONFIG SET requirepass secret");
-    assert_says(operator.run(&["DBSIZE"]), "needs the password");
+    assert_says(operator.run(&["DBSIZE"]), "requires a user's password");
 }
 
 #[test]
@@ -208,6 +208,7 @@ fn the_audit_log_has_every_change_and_no_secret() {
 /// Runs a script of `console/`, and kills or starts nodes when it asks for that.
 fn browse(script: &str, cluster: &mut Cluster, source: Option<u16>) {
     let mut node = Command::new("node");
+    node.env("TALUS_CLIENTS", installed("TALUS_CLIENTS"));
     node.arg(format!("tests/cluster/console/{script}.mjs"));
     node.args(cluster.nodes.iter().map(|it| url_at(it.port, "")));
     node.args(source.map(|port| port.to_string()));

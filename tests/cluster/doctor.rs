@@ -33,7 +33,11 @@ fn the_doctor_finds_what_is_wrong_and_leaves_no_trace() {
         assert_finds(node.dir(), node.port, more, words);
     };
     cluster.await_health();
-    finds_at(&cluster.nodes[0], &[], &["2 voters survive no more failures than 1", "all follow"]);
+    finds_at(
+        &cluster.nodes[0],
+        &[],
+        &["2 voters tolerate no more failures than 1", "all are healthy"],
+    );
 
     let id = cluster.id(1);
     cluster.nodes[1].kill();
@@ -56,7 +60,7 @@ fn the_doctor_knows_when_a_certificate_ends_and_whom_it_names() {
         assert_finds(&dir.path().join("data"), free_port(), &more.map(String::as_str), words);
     };
     finds("30", "--advertise=localhost", &["ok    certificate"]);
-    finds("30", "--advertise=elsewhere", &["is not for elsewhere"]);
+    finds("30", "--advertise=elsewhere", &["not valid for the advertised host elsewhere"]);
     finds("13", "--advertise=127.0.0.1", &["expires within two weeks"]);
     finds("13", "--set=tls.ca_cert_file=DIR/../30/ca.crt", &["FAIL  certificate", "trusted CA"]);
 }

@@ -96,7 +96,7 @@ fn a_copy_is_begun_again_if_its_leader_dies_or_the_backlog_does_not_reach() {
     source.client().request(&["EVAL", fill, "0"]).unwrap();
     expect(&cluster.nodes[0], &format!("migrate start {}", source.url()), 0, &[]);
     until("a part of the copy", || status(&cluster.nodes[0])["keys_copied"].as_u64() > Some(0));
-    expect(&cluster.nodes[0], "migrate cutover --source-gone", 3, &["not whole"]);
+    expect(&cluster.nodes[0], "migrate cutover --source-gone", 3, &["not complete"]);
     // The copy that is on its way has all of them, and goes on slowly.
     source.say("CONFIG SET rdb-key-save-delay 0; FLUSHDB; RPUSH list a");
     let other = replace_leader(&mut cluster);
@@ -110,7 +110,7 @@ fn a_copy_is_begun_again_if_its_leader_dies_or_the_backlog_does_not_reach() {
     let long = "x".repeat(100_000);
     source.say(&format!("SET long {long}; SET longer {long}; ACL SETUSER default +psync"));
     await_no_lag(node);
-    expect(node, "migrate status", 0, &[&format!("begun {} times", copies + 1)]);
+    expect(node, "migrate status", 0, &[&format!("started {} times", copies + 1)]);
     assert_same(&source, node);
 }
 
@@ -169,11 +169,11 @@ fn a_command_that_is_not_known_stops_it_unless_that_is_allowed() {
     source.say("SET before 1; GLUE a b; SET after 1");
     until("it to stop", || status(node)["phase"] == "stopped");
     assert_eq!(node.say("MGET before after"), "1 Null");
-    expect(node, "migrate cutover", 3, &["`GLUE a` is not known"]);
+    expect(node, "migrate cutover", 3, &["unsupported command `GLUE a`"]);
     // As a cut-over leaves it whose node has died.
     source.say("CONFIG SET min-replicas-to-write 1000000");
     expect(node, "migrate status", 1, &["the source refuses writes"]);
-    expect(node, "migrate abort", 0, &["takes writes again"]);
+    expect(node, "migrate abort", 0, &["accepts writes again"]);
     assert_eq!(node.say("DBSIZE"), "0");
 
     expect(node, &format!("{start} --skip-unknown-commands"), 0, &[]);

@@ -27,7 +27,8 @@ fn compare(node: &Node, first: &[&str], times: usize) -> Reply {
 
 #[test]
 fn a_transaction_without_end_ends_and_costs_nobody_the_lead() {
-    let cluster = Cluster::start(3);
+    // The test build needs several times longer to use up the budget.
+    let cluster = Cluster::start_with(3, &["--set", "raft.write_timeout_ms=60000"]);
     let leader = &cluster.nodes[cluster.await_leader()];
     set_long_strings(leader);
     let term = leader.get("/v1/cluster")["term"].clone();

@@ -43,7 +43,7 @@ fn assert_refused(cluster: &Cluster, refused: &Node) {
     assert_eq!(code, 3, "{text}");
     assert!(text.contains("was refused by its cluster") && text.contains("--join"), "{text}");
     let log = refused.log();
-    assert_eq!(log.matches("another process has spoken for this node").count(), 1, "{log}");
+    assert_eq!(log.matches("another process has used this node's identity").count(), 1, "{log}");
 }
 
 #[test]
@@ -117,7 +117,7 @@ fn an_older_copy_beside_the_original_is_refused_and_alarms() {
     assert!(!is_superseded(&cluster.nodes[twin]), "the original was refused");
     for node in &cluster.nodes {
         assert_eq!(node.ask(&["SET", "k", "w"]), Reply::OK);
-        assert!(node.log().matches("was refused that speaks for this member").count() <= 1);
+        assert!(node.log().matches("with outdated state for this member").count() <= 1);
     }
     cluster.await_health();
 }
@@ -158,7 +158,7 @@ fn nodes_that_only_restart_are_never_refused() {
     assert_eq!(cluster.nodes[0].ask(&["SET", "k", "v"]), Reply::OK);
     for node in &cluster.nodes {
         assert_eq!(warnings(node), "[]");
-        let refused = ["another process has spoken", "a process was refused"];
+        let refused = ["another process has used", "rejected a process"];
         assert!(!refused.iter().any(|text| node.log().contains(text)), "{}", node.log());
     }
 }
@@ -174,14 +174,17 @@ fn a_wiped_node_that_founds_a_cluster_at_its_old_address_serves_nobody() {
     let took = cluster.wait_for("it to know", |_| refusal(&node).is_some());
     println!("it has served an empty cluster for {took:?}");
     let said = refusal(&node).unwrap();
-    assert!(said.starts_with(&format!("CLUSTERDOWN cluster {name} counts this address")), "{said}");
+    assert!(
+        said.starts_with(&format!("CLUSTERDOWN cluster {name} lists this address as")),
+        "{said}"
+    );
     assert!(said.contains("--join"), "{said}");
     assert!(node.ask(&["SET", "k", "w"]).is_error());
     let (code, text) = node.cli(&["status"]);
     assert!(code == 3 && text.contains(&name), "{text}");
     let (is_ready, why) = readiness(&node);
     assert!(!is_ready && why.contains(&name), "{why}");
-    assert_eq!(node.log().matches("counts this address").count(), 1, "{}", node.log());
+    assert_eq!(node.log().matches("lists this address as").count(), 1, "{}", node.log());
     // Silence is no consent: the cluster that is meant may be down.
     cluster.nodes.iter_mut().for_each(Node::kill);
     std::thread::sleep(Duration::from_millis(2500));

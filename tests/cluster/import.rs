@@ -27,18 +27,13 @@ fn snapshots_arrive_whole_and_may_be_imported_again() {
         assert_eq!(node.say("DBSIZE"), "0");
         expect(node, &format!("{import} --db 0 --match long-l*"), 0, &["1 keys and 0 libraries"]);
         assert_eq!(node.say("KEYS *"), "long-list");
-        expect(node, &import, 0, &["kept as they were: 1\n", "long-list"]);
+        expect(node, &import, 0, &["and were kept: 1\n", "long-list"]);
         assert_same(&source, node);
         assert_eq!(node.say("FCALL one 0"), "1");
 
         node.say("SET text changed");
-        expect(
-            node,
-            &format!("{import} --match text --on-conflict fail"),
-            1,
-            &["is there already"],
-        );
-        expect(node, &import, 0, &["kept as they were: 1520\n"]);
+        expect(node, &format!("{import} --match text --on-conflict fail"), 1, &["already exists"]);
+        expect(node, &import, 0, &["and were kept: 1520\n"]);
         assert_eq!(node.say("GET text"), "changed");
         expect(node, &format!("{import} --on-conflict replace"), 0, &[]);
         assert_same(&source, node);
@@ -53,16 +48,16 @@ fn verify_finds_every_kind_of_difference() {
     let node = &cluster.nodes[0];
     expect(node, &format!("import rdb {file}"), 0, &[]);
     let changes = [
-        ("DEL text", "\"text\" in db 0: the target lacks it"),
-        ("SET more 1", "\"more\" in db 0: only the target has it"),
+        ("DEL text", "\"text\" in db 0: missing on the target"),
+        ("SET more 1", "\"more\" in db 0: exists only on the target"),
         ("SET set a", "\"set\" in db 0: the type differs"),
-        ("PERSIST later", "\"later\" in db 0: the deadline differs"),
+        ("PERSIST later", "\"later\" in db 0: the expiry time differs"),
         ("LMOVE long-list long-list LEFT RIGHT", "\"long-list\" in db 0: the content differs"),
         ("ZADD scores 0.2 a", "\"scores\" in db 0: the content differs"),
         ("HEXPIRE hash 1000 FIELDS 1 b", "\"hash\" in db 0: the content differs"),
         ("SETRANGE long 700000 x", "\"long\" in db 0: the content differs"),
-        ("XACK stream group 2-1", "\"stream\" in db 0: the state of its groups differs"),
-        ("FUNCTION FLUSH", "the libraries"),
+        ("XACK stream group 2-1", "\"stream\" in db 0: the consumer group state differs"),
+        ("FUNCTION FLUSH", "the function libraries"),
     ];
     changes.iter().for_each(|(change, _)| drop(node.say(change)));
     let verify = format!("migrate verify {} redis://{}", source.url(), node.address());
@@ -170,13 +165,13 @@ fn what_an_append_only_file_cannot_give_is_named() {
         "*2\r\n$6\r\nTS.ADD\r\n$1\r\nt\r\n*1\r\n$5\r\nMULTI\r\n*2\r\n$4\r\nINCR\r\n$1\r\na\r\n";
     std::fs::write(&file, [set, rest].concat()).unwrap();
     let import = format!("import aof {}", file.display());
-    expect(node, &import, 1, &["`TS.ADD t` is not known"]);
+    expect(node, &import, 1, &["unsupported command `TS.ADD t`"]);
     assert_eq!(node.say("DBSIZE"), "0");
     expect(
         node,
         &format!("{import} --skip-unknown-commands"),
         2,
-        &["left out: 2", "TS.ADD t", "cut short"],
+        &["left out: 2", "TS.ADD t", "is truncated"],
     );
     assert_eq!(node.say("GET a"), "1");
 }
@@ -224,8 +219,8 @@ fn a_scan_that_goes_on_names_what_the_one_before_has_left_out() {
         source.port,
         place.display()
     );
-    expect(node, &format!("{import} --on-conflict fail"), 1, &["is there already"]);
-    expect(node, &format!("{import} --db 1"), 1, &["of another scan"]);
+    expect(node, &format!("{import} --on-conflict fail"), 1, &["already exists"]);
+    expect(node, &format!("{import} --db 1"), 1, &["to another scan"]);
     expect(node, &import, 2, &["left out: 1", "closed"]);
 }
 

@@ -264,7 +264,7 @@ fn a_node_that_was_removed_says_so() {
     let what = format!("node {id} was removed from its cluster");
     let (code, text) = cluster.nodes[gone].cli(&["status"]);
     assert_eq!(code, 3, "{text}");
-    assert!(text.starts_with(&format!("error: {what}\nhelp: ask another node")), "{text}");
+    assert!(text.starts_with(&format!("error: {what}\nhelp: use another node")), "{text}");
     let Reply::Error(error) = cluster.nodes[gone].ask(&["SET", "k", "w"]) else {
         panic!("written")
     };

@@ -15,13 +15,13 @@ fn a_dead_leader_takes_a_few_lines() {
     let says = |text: String| cluster.wait_for(&text, |_| leader.log().contains(&text));
     says(format!("at {} leads in term", leader.address()));
     says(format!(
-        "at {} does not answer (2 of 3 voters there, can lose 0); start it",
+        "at {} does not answer (2 of 3 voters reachable, can lose 0); start it",
         dead.address()
     ));
     std::thread::sleep(Duration::from_secs(2));
     assert!(leader.log().lines().count() < 16, "{}", leader.log());
     dead.restart();
-    says(format!("at {} answers again (3 of 3 voters there, can lose 1)", dead.address()));
+    says(format!("at {} answers again (3 of 3 voters reachable, can lose 1)", dead.address()));
 }
 
 #[test]

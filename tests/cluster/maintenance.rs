@@ -36,7 +36,7 @@ fn a_change_can_be_tried_repeated_and_forced() {
     cluster.nodes[dead].kill();
     let node = &cluster.nodes[alive];
     node.expect(&["remove", &alive_id, "--dry-run"], 3, &["no quorum"]);
-    let loss = ["1 of 2 voters there, 2 needed: no quorum", "nobody is served"];
+    let loss = ["1 of 2 voters there, 2 needed: no quorum", "cannot serve clients"];
     node.expect(&["remove", &alive_id, "--dry-run", "--force"], 0, &loss);
     node.expect(&["transfer"], 0, &[&format!("node {alive_id} leads")]);
     assert_eq!(node.ask(&["SET", "k", "v"]), Reply::OK);

@@ -88,7 +88,7 @@ fn what_would_break_something_is_refused_and_says_what() {
     let leader = cluster.await_leader();
     let [alive, dead] = [1, 2].map(|n| cluster.id((leader + n) % 3).to_string());
     let replica = &cluster.id(3).to_string();
-    refused(&cluster, &["promote", replica], "is a replica for good");
+    refused(&cluster, &["promote", replica], "is a read replica");
     refused(&cluster, &["transfer", replica], "is not a voter");
     for args in [["remove", "4711"], ["promote", "4711"], ["demote", "4711"], ["transfer", "4711"]]
     {

@@ -53,6 +53,7 @@ mod strangers;
 mod supervisor;
 mod sync;
 mod telemetry;
+mod throttle;
 mod tls;
 mod traces;
 mod tracking;

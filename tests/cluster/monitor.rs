@@ -50,7 +50,7 @@ fn a_slow_monitor_is_disconnected_while_another_sees_everything() {
     let is_closed = (0..1000).any(|_| {
         cluster.nodes[1].ask(&["ECHO", &text]);
         assert!(hear(&mut quick).contains(&text));
-        node.log().contains("messages are not read")
+        node.log().contains("unread push messages")
     });
     assert!(is_closed && node.number("client_output_buffer_limit_disconnections") == 1);
     cluster.wait_for("its end", |_| node.number("connected_clients") == 2);

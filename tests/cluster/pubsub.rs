@@ -99,7 +99,7 @@ fn who_does_not_listen_is_cut_off_while_others_hear_all() {
     }
     assert_eq!(hear(&mut subscriber), text);
     assert_eq!(node.number("client_output_buffer_limit_disconnections"), 1);
-    assert_eq!(node.log().matches("messages are not read").count(), 1);
+    assert_eq!(node.log().matches("unread push messages").count(), 1);
 }
 
 #[test]

@@ -102,8 +102,11 @@ fn a_session_reads_its_writes_and_goes_elsewhere_by_a_token() {
 
     let stranger = Node::start(cluster.dir(), &[]);
     let foreign = text(stranger.ask(&["CLIENT", "TOKEN"]));
-    assert_refused(say(&mut second, &format!("CLIENT WAITTOKEN {foreign}")), "ERR the token is of");
-    assert_refused(say(&mut second, "CLIENT WAITTOKEN 7"), "ERR this is no token");
+    assert_refused(
+        say(&mut second, &format!("CLIENT WAITTOKEN {foreign}")),
+        "ERR the token belongs",
+    );
+    assert_refused(say(&mut second, "CLIENT WAITTOKEN 7"), "ERR invalid token");
 }
 
 #[test]

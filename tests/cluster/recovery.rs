@@ -6,7 +6,7 @@ use super::shards::{await_steady, replicas_in, with_a_bystander};
 use crate::processes::{Cluster, Node};
 
 fn is_given_up(node: &Node) -> bool {
-    matches!(node.ask(&["GET", "k"]), Reply::Error(it) if it.to_string().contains("was given up"))
+    matches!(node.ask(&["GET", "k"]), Reply::Error(it) if it.to_string().contains("recovered without it"))
 }
 
 #[test]
@@ -15,7 +15,7 @@ fn a_survivor_goes_on_and_the_lost_do_not_come_back_as_a_second_cluster() {
     cluster.await_health();
     assert_eq!(cluster.nodes[0].ask(&["SET", "k", "old"]), Reply::OK);
     assert_eq!(cluster.nodes[0].ask(&["GET", "k"]), Reply::bulk("old"));
-    cluster.nodes[0].expect(&["recover", "--unsafe"], 3, &["nothing is to be recovered"]);
+    cluster.nodes[0].expect(&["recover", "--unsafe"], 3, &["recovery is not needed"]);
     cluster.nodes[1..].iter_mut().for_each(Node::kill);
 
     let (survivor, lost) = (&cluster.nodes[0], cluster.nodes[1].address());
@@ -29,7 +29,8 @@ fn a_survivor_goes_on_and_the_lost_do_not_come_back_as_a_second_cluster() {
     cluster.nodes[0].kill();
     cluster.nodes[0].restart();
     cluster.nodes[1].restart();
-    cluster.wait_for("the first to hear of it", |c| c.nodes[1].log().contains("was given up"));
+    cluster
+        .wait_for("the first to hear of it", |c| c.nodes[1].log().contains("recovered without it"));
     // The other hears it from the first, which has not forgotten.
     cluster.nodes[..2].iter_mut().for_each(Node::kill);
     cluster.nodes[1..].iter_mut().for_each(Node::restart);

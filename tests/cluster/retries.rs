@@ -118,7 +118,7 @@ fn nothing_is_written_in_a_session_that_could_not_be_repeated() {
 fn the_index_of_a_write_fences_an_earlier_holder_of_a_lock() {
     let cluster = Cluster::start(2);
     let [mut old, mut new] = [0, 1].map(|node| at_level(&cluster.nodes[node], "linearizable"));
-    assert_refused(say(&mut old, "CLIENT LASTINDEX"), "ERR say CLIENT LASTINDEX ON");
+    assert_refused(say(&mut old, "CLIENT LASTINDEX"), "ERR send CLIENT LASTINDEX ON");
     for (client, how) in [(&mut old, "ON"), (&mut new, "ATTRIBUTE")] {
         client.hello(Protocol::Resp3).unwrap();
         assert_eq!(say(client, &format!("CLIENT LASTINDEX {how}")), Reply::OK);

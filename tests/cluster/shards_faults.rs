@@ -227,7 +227,7 @@ fn a_write_that_only_some_shards_can_do_is_uncertain() {
 
 #[test]
 fn a_shard_without_a_leader_is_warned_of_also_by_who_has_led_it() {
-    const WARNING: &str = "hears no leader of the shard from slot 0";
+    const WARNING: &str = "has no contact with a leader of the shard from slot 0";
     let mut cluster = Cluster::start_with(2, &["--shards", "2"]);
     await_steady(&cluster, 2);
     let leader = await_shard_leader(&cluster);

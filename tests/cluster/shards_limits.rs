@@ -78,8 +78,8 @@ fn a_move_is_given_up_for_a_full_disk_and_is_hurried_by_a_higher_rate() {
     };
     set(sender, "shards.move_bytes_per_s 64kb");
     assert_eq!(move_and_set(receiver, "storage.disk_free_min 1000000gb"), 1);
-    sender.expect(&args, 3, &["has no room"]);
-    sender.expect(&["balance", "--start"], 1, &["no disk has the room"]);
+    sender.expect(&args, 3, &["not enough disk space"]);
+    sender.expect(&["balance", "--start"], 1, &["no target node has enough disk space"]);
     cluster.wait_for("the copy to be deleted", |_| replicas_in(receiver) == 0);
     set(receiver, "storage.disk_free_min 1mb");
     assert_eq!(move_and_set(sender, "shards.move_bytes_per_s 0"), 0);

@@ -91,7 +91,9 @@ fn with_shards_apart() -> Cluster {
 fn with_a_shard_down() -> Cluster {
     let mut cluster = with_shards_apart();
     cluster.nodes[3..].iter_mut().for_each(Node::kill);
-    cluster.wait_for("the outage", |it| warnings(&it.nodes[0]).contains("hears no leader"));
+    cluster.wait_for("the outage", |it| {
+        warnings(&it.nodes[0]).contains("has no contact with a leader")
+    });
     cluster
 }
 

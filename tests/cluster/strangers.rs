@@ -99,7 +99,7 @@ fn only_who_has_the_secret_joins_or_follows() {
     assert!(format!("{:?}", follow()).contains("wrong cluster secret"));
     assert_eq!(cluster.members(), 2);
     secret(dir.path(), "wrong", SECRET);
-    says(&replica, "were read again");
+    says(&replica, "reloaded certificates");
     assert_eq!(follow(), Reply::OK);
     cluster.wait_for("its data", |_| replica.ask(&["GET", "k"]) == Reply::bulk("v"));
 }
@@ -179,5 +179,8 @@ fn a_node_of_another_cluster_is_told_so_and_tells() {
     let (ours, theirs) = (&ours.nodes[0], &theirs.nodes[0]);
     assert_eq!(ours.cli(&["add-learner", &theirs.address()]).0, 0);
     says(ours, &format!("the node at {} answers: this node belongs to cluster", rpc(theirs)));
-    says(theirs, &format!("the node at {} means another one: this node belongs to", rpc(ours)));
+    says(
+        theirs,
+        &format!("the node at {} expected a different peer: this node belongs to", rpc(ours)),
+    );
 }

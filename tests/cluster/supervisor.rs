@@ -52,10 +52,10 @@ fn sighup_takes_over_what_is_live_or_nothing() {
     let value = |name: &str| node.say(&format!("CONFIG GET {name}")).replace(name, "");
     node.say("CONFIG SET slowlog-max-len 3");
     let text = "server.databases = 4\nserver.idle_timeout_s = 80\nlog.slow_entries_max = 9\nlog.slower_than_us = 0";
-    reload(text, "server.databases changes with the next start");
+    reload(text, "server.databases takes effect after a restart");
     let names = ["databases", "timeout", "slowlog-max-len", "tcp-keepalive"];
     assert_eq!(names.map(value), [" 16", " 70", " 3", " 300"]);
     assert_eq!(node.say("SLOWLOG LEN"), "3");
-    reload("server.keepalive_s = 6\nnonsense = 1", "all settings stay as they are");
+    reload("server.keepalive_s = 6\nnonsense = 1", "settings are unchanged");
     assert_eq!(value("tcp-keepalive"), " 300");
 }

@@ -79,7 +79,7 @@ fn a_collector_that_never_answers_holds_nothing_up() {
             client.pipeline(&Vec::from_iter((0..100).map(|at| vec![["INCR", "GET"][at % 2], "k"])));
         assert!(!replies.unwrap().iter().any(resp::Reply::is_error));
     }
-    cluster.wait_for("a warning", |_| node.log().contains("traces do not reach their collector"));
+    cluster.wait_for("a warning", |_| node.log().contains("cannot export traces"));
     cluster.wait_for("the count", |_| node.metric("talus_spans_lost_total") > Some(0.0));
     assert_eq!(cluster.nodes[0].stop(), Some(0));
 }

@@ -94,7 +94,7 @@ fn a_leader_that_differs_is_found_by_schedule_under_load() {
     for node in &cluster.nodes {
         assert_eq!(node.ask(&["CONFIG", "SET", "raft.verify_interval_s", "2"]), Reply::OK);
     }
-    cluster.wait_for("the alarm", |_| spoiled.log().contains("it serves nobody"));
+    cluster.wait_for("the alarm", |_| spoiled.log().contains("it is out of service"));
     assert_out_of_service(spoiled);
     assert!(cluster.nodes.iter().any(|node| metric(node, "verifications_failed") > 0.0));
     cluster.wait_for("another leader", |c| c.leader().is_some_and(|leader| leader != 2));

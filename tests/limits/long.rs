@@ -156,7 +156,7 @@ fn who_reads_slowly_makes_way_when_others_need_a_thread() {
     raw.send(b"GET k\r\n");
     assert_eq!(raw.bulk(), 100_000_000);
     // Hardly anybody else had to go.
-    let given_up = node.log().matches("a long reply is read too slowly").count();
+    let given_up = node.log().matches("reading a large reply too slowly").count();
     assert!((2..10).contains(&given_up), "{given_up}");
 }
 
@@ -285,7 +285,7 @@ fn a_fault_amid_a_long_transaction_stops_the_node() {
     let _ = raw.stream.read_to_end(&mut rest);
     assert!(rest.len() < LEN, "the damage was not seen");
     until("the node to exit", || node.has_ended());
-    assert!(node.log().contains("a fault; this node stops"));
+    assert!(node.log().contains("fatal error; this node stops"));
 }
 
 /// Overwrites the middle of the largest file of RocksDB.

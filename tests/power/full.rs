@@ -187,15 +187,15 @@ fn flushes_and_snapshots_that_find_no_room_wait_for_it() {
     let mut tally = write(node, "first", 300);
     assert_eq!(node.ask(&["SAVE"]), Reply::OK);
     while_all_is_taken(disk, u64::MAX, || {
-        says("the reserve is in use");
+        says("released the reserve file");
         cluster.wait_for("it to be taken", |_| disk.free_bytes() == 0);
         delete_some(node, &mut tally);
         assert!(!node.ask(&["BGSAVE"]).is_error());
         // By whether its directory could still be made.
-        let outcomes = ["no room for a snapshot", "the store waits for room"];
+        let outcomes = ["not enough disk space for a snapshot", "RocksDB writes are blocked"];
         cluster.wait_for("an attempt", |_| outcomes.iter().any(|it| node.log().contains(it)));
         assert_eq!(node.ask(&["COMPACT"]), Reply::OK);
-        says("the store waits for room");
+        says("RocksDB writes are blocked");
         delete_some(node, &mut tally);
         assert!(is_refusal(&node.ask(&["SET", "k", "v"])));
         assert_found(&node.address(), std::slice::from_ref(&tally));
@@ -212,11 +212,11 @@ fn a_node_that_waits_for_room_can_be_stopped() {
     while_all_is_taken(disk, u64::MAX, || {
         let node = &cluster.nodes[0];
         let says = |text| cluster.wait_for(text, |_| node.log().contains(text));
-        says("the reserve is in use");
+        says("released the reserve file");
         cluster.wait_for("it to be taken", |_| disk.free_bytes() == 0);
         delete_some(node, &mut tally);
         assert_eq!(node.ask(&["COMPACT"]), Reply::OK);
-        says("the store waits for room");
+        says("RocksDB writes are blocked");
         assert_eq!(cluster.nodes[0].stop(), Some(0));
     });
     cluster.nodes[0].restart();
@@ -245,7 +245,7 @@ fn a_compaction_that_loses_its_room_is_tried_again() {
 fn fill_log(node: &Node) {
     let (mut client, key) = (node.client().unwrap(), b"{b}".repeat(17_000));
     let (begun, said) = (Instant::now(), node.log().len());
-    while !node.log()[said..].contains("the log waits for room") {
+    while !node.log()[said..].contains("Raft log writes are blocked") {
         assert!(begun.elapsed() < PATIENCE, "the log has room");
         client.request(&[b"DEL", &key[..]]).unwrap();
     }
@@ -383,7 +383,8 @@ fn a_node_without_a_free_byte_hears_that_its_replica_has_moved_and_goes_on() {
     let args = ["move", "0", "--from", "1", "--to", &cluster.id(3).to_string()];
     while_all_is_taken(disk, u64::MAX, || {
         cluster.wait_for("the move", |c| c.nodes[1].cli(&args).0 == 0);
-        cluster.wait_for("it to hear of that", |_| full.log().contains("has left this node"));
+        cluster
+            .wait_for("it to hear of that", |_| full.log().contains("deleting the local replica"));
         cluster.wait_for("it to ask others", |_| full.say("STRLEN {b}:0") == "60000");
         std::thread::sleep(Duration::from_secs(1));
     });

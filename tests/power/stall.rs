@@ -21,7 +21,7 @@ fn assert_goes_on_without(
     let frozen = disks[stalled].freeze().unwrap();
     cluster.wait_for("a write", |_| other.say(WRITE) == "OK");
     cluster.wait_for("it to be out", |_| !node.is_ready());
-    other.expect(&["status"], 1, &["unreachable", "finishes no write"]);
+    other.expect(&["status"], 1, &["unreachable", "stalled"]);
     assert_eq!(other.say("INCR a"), "2");
     drop(frozen);
     cluster.await_health();
@@ -64,7 +64,7 @@ fn the_only_voter_of_a_shard_still_tells_that_its_disk_hangs() {
     let load = Load::paced(&cluster.addresses(), "{b}", Duration::from_millis(10));
     let frozen = machines.disks[voter].freeze().unwrap();
     cluster.wait_for("it to be out", |it| !it.nodes[voter].is_ready());
-    cluster.nodes[(voter + 1) % 3].expect(&["status"], 1, &["finishes no write"]);
+    cluster.nodes[(voter + 1) % 3].expect(&["status"], 1, &["stalled"]);
     drop(frozen);
     cluster.await_health();
     assert_found(&cluster.nodes[voter].address(), &load.stop());

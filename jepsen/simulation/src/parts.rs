@@ -93,7 +93,7 @@ impl Boot {
             shards: Arc::clone(&shards),
             roster: Arc::clone(&roster),
             service: ConsensusService::default(),
-            packers: factory,
+            factory,
             shared,
             live: self.common.live.clone(),
             is_stopping: Default::default(),

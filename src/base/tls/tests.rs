@@ -116,7 +116,7 @@ async fn a_client_cannot_borrow_the_certificate_of_its_node() {
         stream.write_all(&request).await.map(|()| stream)
     };
     let (_open, accepted) = tokio::join!(migrate, nodes::accept(&node, far));
-    assert_eq!(said(accepted), "not a Talus node");
+    assert_eq!(said(accepted), "the peer is not a Talus node");
 }
 
 #[test]

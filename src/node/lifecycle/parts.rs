@@ -290,7 +290,7 @@ impl Parts {
             shards: Arc::new(shards),
             roster,
             service: self.service.clone(),
-            packers: self.packers(),
+            factory: self.packers(),
             shared: self.shared.clone(),
             live: self.live.clone(),
             is_stopping: Default::default(),
@@ -436,7 +436,9 @@ impl Parts {
             host.stop_with_node().await;
         }
         self.service.unregister(ShardId::SYSTEM);
-        let _ = tokio::time::timeout(CLOSE_MAX, replica.consensus.shutdown()).await;
+        if tokio::time::timeout(CLOSE_MAX, replica.consensus.shutdown()).await.is_err() {
+            tracing::warn!("Raft did not stop in time; closing the log anyway");
+        }
         replica.wal.close();
     }
 }

@@ -49,7 +49,7 @@ pub struct Host<F = Packers> {
     /// Delivers Raft messages to the replicas.
     pub service: ConsensusService<Keyspace>,
     /// The [`ReplicaFactory`].
-    pub packers: F,
+    pub factory: F,
     /// The caches and memory budget that all stores share.
     pub shared: Shared,
     /// The settings.
@@ -233,7 +233,7 @@ impl<F: ReplicaFactory> Host<F> {
             }
             // The log may be closed. Any other reason is met again at the next start.
             Err(_) if *self.is_stopping.borrow() => {}
-            opened => opened.unwrap_or_else(|fault| self.packers.stop_node(&fault)),
+            opened => opened.unwrap_or_else(|fault| self.factory.stop_node(&fault)),
         }
     }
 
@@ -260,12 +260,12 @@ impl<F: ReplicaFactory> Host<F> {
             .listed_in(Arc::clone(&self.roster), member)
             .observed_by(self.shards.observer_of(&route));
         let log = system.wal.shard(Roster::log_of(shard, member), None);
-        let log = self.packers.open_log(shard, member, log).await?;
+        let log = self.factory.open_log(shard, member, log).await?;
         let consensus =
             system.consensus.open_beside(DataSetup { shard, member, dir, machine, log }).await?;
         consensus.keep_log_bytes(self.live.now().raft.log_keep_bytes.0);
         self.service.register(consensus.clone());
-        let packer = self.packers.packer(&consensus, &current);
+        let packer = self.factory.packer(&consensus, &current);
         let replica = system.beside(packer, current, route.router.clone());
         if !self.live.now().backup.location.is_empty() {
             // Until it is known how much of it is archived.
@@ -302,7 +302,7 @@ impl<F: ReplicaFactory> Host<F> {
         route.set_replica(None);
         self.close(&replica).await;
         if self.unlist(shard, listed).await {
-            self.packers.removed(shard, listed.member);
+            self.factory.removed(shard, listed.member);
             let (current, dir) =
                 (Arc::clone(&replica.current), self.roster.dir_of(shard, listed.member));
             tokio::spawn(remove_when_unused(current, dir, self.is_stopping.subscribe()));
@@ -323,7 +323,7 @@ impl<F: ReplicaFactory> Host<F> {
                     tokio::time::sleep(PERIOD).await
                 }
                 Ok(Err(fault)) => {
-                    self.packers.stop_node(&fault);
+                    self.factory.stop_node(&fault);
                     break;
                 }
                 done => return done.is_ok(),

@@ -118,7 +118,7 @@ pub async fn carry_out(
             Ok(position.last().map_or(Reply::Null, Reply::count))
         }
         PositionVerb::LastIndex => {
-            Err(ReplyError::Raw("ERR say CLIENT LASTINDEX ON before the write".into()))
+            Err(ReplyError::Raw("ERR send CLIENT LASTINDEX ON before the write".into()))
         }
         PositionVerb::OpenSession(session) => {
             server.pause.wait(true).await;
@@ -160,7 +160,7 @@ fn index_in(replica: &Replica, token: &Bytes) -> Result<u64, ReplyError> {
         Some((cluster, Ok(index))) if cluster == replica.consensus.cluster().to_string() => {
             Ok(index)
         }
-        Some((_, Ok(_))) => Err(ReplyError::Raw("ERR the token is of another cluster".into())),
-        _ => Err(ReplyError::Raw("ERR this is no token of CLIENT TOKEN".into())),
+        Some((_, Ok(_))) => Err(ReplyError::Raw("ERR the token belongs to another cluster".into())),
+        _ => Err(ReplyError::Raw("ERR invalid token: use one returned by CLIENT TOKEN".into())),
     }
 }

@@ -326,8 +326,8 @@ pub async fn item(reader: Reader<'_>, replica: &Replica, item: &Item) -> Result<
         }
         Ok(match keyspace::read_item(view, &item, rand::random()) {
             Err(talus_commands::Error::TooMuch) => ReplyError::Raw(format!(
-                "ERR the request takes more than {steps} steps of work, and its reply would have to be held; ask for \
-                 less, or a node that has the shard"
+                "ERR the request takes more than {steps} steps of work, and its reply would have to \
+             be buffered; request less data, or use a node that has the shard"
             ))
             .into(),
             answer => answer.unwrap_or_else(|error| refusal(error).into()),

@@ -51,10 +51,12 @@ impl Barred {
             Self::Diverged { place, .. } => {
                 format!("the data of {who} differs from the majority's {place}")
             }
-            Self::GivenUp => format!("the cluster of {who} was given up, and recovered without it"),
+            Self::GivenUp => {
+                format!("the cluster of {who} was recovered without it after losing its quorum")
+            }
             Self::Claimed { cluster, node } => format!(
-                "cluster {cluster} counts this address as its node {node}, but {who} has founded a \
-                 cluster of its own"
+                "cluster {cluster} lists this address as its node {node}, but {who} has \
+                 bootstrapped a separate cluster"
             ),
         }
     }
@@ -65,7 +67,8 @@ impl Barred {
         match self {
             Self::Removed => {
                 format!(
-                    "to use it again, {again}, or let it go on by itself with REPLICAOF NO ONE over loopback"
+                    "to use it again, {again}; if it is unsharded, REPLICAOF NO ONE over loopback \
+                 makes it a standalone cluster instead"
                 )
             }
             Self::Superseded => format!("remove this node from the cluster, then {again}"),
@@ -83,7 +86,7 @@ impl Barred {
     pub fn reply(&self) -> ReplyError {
         let instead = match self {
             Self::Removed | Self::Superseded | Self::Diverged { .. } | Self::GivenUp => {
-                "ask another one"
+                "use another node"
             }
             Self::Claimed { .. } => "start it with --join and an empty --data-dir",
         };

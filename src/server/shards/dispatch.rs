@@ -251,7 +251,8 @@ impl Shards {
 
     /// Brings all shards to the latest users, functions and limits.
     pub(crate) async fn spread_common(&self) -> Result<(), ReplyError> {
-        let unfinished = || ReplyError::Uncertain("the change is made, but not in all shards yet");
+        let unfinished =
+            || ReplyError::Uncertain("the change is committed but has not reached all shards yet");
         if !self.is_split() {
             return Ok(());
         }
@@ -272,8 +273,7 @@ fn merged(way: Way<'_>, merge: Merge, mut answers: Vec<Reply>) -> Reply {
         _ => true,
     };
     if matches!(way, Way::Log(_)) && answers.iter().any(may_be_done) {
-        return ReplyError::Uncertain("the write may be done in some shards, and not in others")
-            .into();
+        return ReplyError::Uncertain("the write may have been applied in only some shards").into();
     }
     answers.swap_remove(failed)
 }

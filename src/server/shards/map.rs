@@ -67,9 +67,9 @@ pub struct Plan {
 pub struct Move {
     /// The first slot of the shard.
     pub shard: u16,
-    /// The node that gives its replica up; none if there is to be one more.
+    /// The node that loses its replica; null if the move only adds a replica.
     pub from: Option<NodeId>,
-    /// The node that gets one; none if there is to be one less.
+    /// The node that gains a replica; null if the move only removes a replica.
     pub to: Option<NodeId>,
 }
 

@@ -9,7 +9,7 @@ const HOSTILE = "<img src=//evil.example onerror=alert(1)>";
 async function aMigration() {
   const headers = (await page.goto(`${url}/console/#migration`)).headers();
   assert.match(headers["content-security-policy"], /default-src 'none'.*require-trusted-types-for 'script'/);
-  await click("Follow a source");
+  await click("Start a migration");
   await field("Host", dialog).fill("127.0.0.1");
   await field("Port", dialog).fill(process.argv.at(-1));
   assert(await dialog.getByRole("button", { name: "Start", exact: true }).isDisabled(), "it begins read-only");
@@ -81,8 +81,8 @@ async function enter(line, reply) {
 async function theShell() {
   await open("Shell");
   await page.getByRole("switch").uncheck();
-  await enter("SET k v", "SET may change something");
-  await enter("SUBSCRIBE c", "needs a connection that lasts");
+  await enter("SET k v", "SET is not a read-only command");
+  await enter("SUBSCRIBE c", "requires a persistent connection");
   await page.getByRole("switch").check();
   for (const [line, reply] of [
     ["SELECT 2", "OK"],
@@ -129,7 +129,7 @@ async function aUserHasItsRights() {
   await enter("DEL migrated", "NOPERM");
   await run(url, "ACL DELUSER ann");
   await see("The session has ended");
-  await click("Go on without");
+  await click("Continue without signing in");
   await open("Audit log");
   await page.getByRole("row", { name: /user ann.*DEL migrated.*NOPERM/ }).waitFor();
 }
@@ -139,7 +139,7 @@ async function theClusterIsSplit() {
   const [keys] = await run(url, "DBSIZE");
   await open("Shards");
   await click("Split");
-  await field("Shards in all", dialog).fill("3");
+  await field("Total shards", dialog).fill("3");
   await see("A split cannot be undone", dialog);
   await dialog.getByLabel("to confirm").fill("split");
   await agree("Split");

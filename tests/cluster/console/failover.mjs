@@ -22,13 +22,13 @@ const PAGES = {
   Keys: "cart:",
   "Hot and big keys": "cart:7",
   "Slow log": "HINCRBY cart:*",
-  Clients: "the largest first",
-  Shell: "Begin to type",
+  Clients: "sorted by memory",
+  Shell: "Type a command",
   Storage: "Purged up to",
   Backups: "Last verified",
-  Migration: "Name the source",
+  Migration: "Connect to the source",
   Settings: "backup.location",
-  Users: "needs none",
+  Users: "not required",
   "Audit log": "HINCRBY",
 };
 
@@ -73,7 +73,7 @@ async function whatBreaksTheQuorumIsNotOffered() {
   await dialog.getByRole("switch").check();
   await dialog.getByRole("status").waitFor();
   assert(await dialog.getByRole("button", { name: "Drain", exact: true }).isDisabled());
-  await dialog.getByLabel("Even if").check();
+  await dialog.getByLabel("Override the quorum").check();
   await see("No quorum", dialog);
   await see(`talus cluster drain ${own} --force --url ${url}`);
   await dialog.getByLabel("to confirm").waitFor();
@@ -85,7 +85,7 @@ async function theConsoleOutlastsItsNode() {
   await have("start", urlOf(leader));
   await see("All 3 nodes healthy");
   await have("kill", url);
-  await see(`Node ${own}, which serves this console, does not answer`);
+  await see(`Node ${own}, which serves this console, is unreachable`);
   assert.equal(
     await page.getByRole("link", { name: `node ${leader}`, exact: true }).getAttribute("href"),
     `${urlOf(leader)}/console/#members`,
@@ -114,7 +114,7 @@ async function otherNodesAreReached() {
 async function aBackupIsTaken() {
   await open("Backups");
   await click("Take a backup");
-  await agree("Begin");
+  await agree("Start");
   await page.getByRole("cell", { name: "done", exact: true }).waitFor();
 }
 
@@ -124,7 +124,7 @@ async function membersAreChanged() {
   await agree("Transfer");
   await until("the transfer", async () => (await cluster(url)).leader === own);
   await click(`Remove node ${leader}`);
-  await see("2 of 2 voters there, 2 needed", dialog);
+  await see("2 of 2 voters reachable, 2 needed", dialog);
   assert(await dialog.getByRole("button", { name: "Remove", exact: true }).isDisabled());
   await dialog.getByLabel("to confirm").fill(`node ${leader}`);
   await agree("Remove");

@@ -17,8 +17,8 @@ async function aMoveIsGivenUp() {
   await page.goto(`${url}/console/#shards`);
   await click("Move 0–2047");
   await agree("Move");
-  await click("Give up 0–2047");
-  await agree("Give up");
+  await click("Cancel move 0–2047");
+  await agree("Cancel move");
   assert.deepEqual(await moved(), []);
   await run(url, "CONFIG SET shards.move_bytes_per_s 256kb");
 }
