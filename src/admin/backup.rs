@@ -41,7 +41,7 @@ impl BackupView {
     pub fn schedule(&self) -> String {
         match self.every_s.map(Duration::from_secs).map(humantime::format_duration) {
             Some(every) => format!("a backup is taken to {} every {every}", self.location),
-            None => format!("no backups to {} are scheduled", self.location),
+            None => format!("no backups are scheduled (location: {})", self.location),
         }
     }
 

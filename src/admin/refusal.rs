@@ -58,7 +58,7 @@ codes! {
     /// The token or password is missing or wrong.
     Unauthorized, UNAUTHORIZED, "Nothing was done. Send `admin.token`, or a user and password.";
     /// The user lacks permission, or a cross-origin request tried to make a change.
-    Forbidden, FORBIDDEN, "Nothing was done. Authenticate as a user with [the required permission](security.md#who-is-let-in).";
+    Forbidden, FORBIDDEN, "Nothing was done. Authenticate as a user with [the required permission](security.md#access-control).";
     /// There is no such member or path.
     NotFound, NOT_FOUND, "Nothing was done. `talus cluster status` lists the members.";
     /// The change failed a safety check, for example because it would break the quorum.

@@ -94,19 +94,19 @@ group! {
     Counters of Counter {
         /// Connections accepted
         connections_received,
-        /// Connections refused because there were too many
+        /// Connections rejected by the client limit
         connections_rejected,
-        /// Connections closed because their replies were not read
+        /// Connections closed by the output buffer limit
         output_limit_disconnections,
-        /// Connections closed because their requests were too many or too large
+        /// Connections closed by the query buffer limit
         input_limit_disconnections,
         /// Logins with a wrong user or password
         logins_denied,
-        /// Requests for a command that their user may not run
+        /// Requests denied by ACL command rules
         commands_denied,
-        /// Requests for a key that their user may not use
+        /// Requests denied by ACL key patterns
         keys_denied,
-        /// Requests for a channel that their user may not use
+        /// Requests denied by ACL channel patterns
         channels_denied,
         /// Commands executed
         commands_processed,
@@ -142,7 +142,7 @@ group! {
         keyspace_hits,
         /// Keys looked up and not found
         keyspace_misses,
-        /// Changes of keys, and of whole databases, that were applied
+        /// Applied changes to keys and databases
         keyspace_changes,
         /// Large values that were deleted in the background
         values_freed_lazily,

@@ -59,11 +59,13 @@ pub struct Import {
 enum Source {
     /// Import a Redis or Valkey RDB file
     Rdb {
+        /// RDB file to import
         #[arg(value_name = "FILE")]
         file: PathBuf,
     },
     /// Import an append-only file (AOF), an AOF manifest, or a directory containing one
     Aof {
+        /// AOF file, manifest or directory to import
         #[arg(value_name = "FILE")]
         file: PathBuf,
         /// Skip and count unsupported commands instead of failing at the first one

@@ -187,7 +187,7 @@ const ROWS: &[Row] = rows! { node:
 
     /// Entries appended to the log
     Counter log_entries_appended = node.log.entries;
-    /// Bytes of the log made durable
+    /// Bytes written and synced to the Raft log
     Counter log_bytes_written = node.log.bytes;
     /// Group commits (fsyncs) of the Raft log
     Counter log_syncs = node.log.syncs;

@@ -262,7 +262,7 @@ fn a_schedule_outlasts_its_leader_and_a_restart_of_all() {
     until("all to know of it", || cluster.nodes.iter().all(age));
 
     let node = &cluster.nodes[0];
-    backups.ask(node, &["schedule", "--off"], 0, &["no backups to"]);
+    backups.ask(node, &["schedule", "--off"], 0, &["no backups are scheduled"]);
     let mut doctor = Command::new(env!("CARGO_BIN_EXE_talus"));
     doctor.args(["doctor", "--port", &node.port.to_string(), "--data-dir"]).arg(node.dir());
     let said = String::from_utf8(doctor.args(args).output().unwrap().stdout).unwrap();

@@ -91,7 +91,7 @@ fn only_who_has_the_secret_joins_or_follows() {
         let line =
             format!("cannot join: the leader at {}: it refuses this node: {why}", rpc(first));
         assert_turned_away(dir.path(), args, &line);
-        says(first, &format!("no connection from a node at 127.0.0.1: {why}"));
+        says(first, &format!("rejected a connection from a node at 127.0.0.1: {why}"));
     }
 
     let replica = Node::start(dir.path(), &[&wrong]);
@@ -142,7 +142,7 @@ fn a_recorded_join_tells_no_secret_and_is_of_no_use() {
     assert!(!text.contains(SECRET) && !text.contains("HTTP/2"), "{text}");
     let mut again = TcpStream::connect(rpc(&node)).unwrap();
     again.write_all(&heard).unwrap();
-    says(&node, "no connection from a node at 127.0.0.1: replayed or damaged handshake");
+    says(&node, "rejected a connection from a node at 127.0.0.1: replayed or damaged handshake");
 }
 
 #[test]

@@ -118,9 +118,9 @@ fn a_cluster_speaks_nothing_but_tls() {
     let master = ["SENTINEL", "get-master-addr-by-name", "mymaster"];
     assert!(files.redis_cli(&sentinel, Some("client"), &master).starts_with("127.0.0.1\n"));
     assert_ne!(files.redis_cli(&first, None, &["GET", "k"]), "v");
-    says(&first, "no connection from a client at 127.0.0.1: no certificate");
+    says(&first, "rejected a connection from a client at 127.0.0.1: no certificate");
     assert!(first.client().unwrap().request(&["PING"]).is_err());
-    says(&first, "no connection from a client at 127.0.0.1: it does not speak TLS");
+    says(&first, "rejected a connection from a client at 127.0.0.1: it does not speak TLS");
 
     // So that they get as far as the port for nodes.
     let relax = ["CONFIG", "SET", "tls-auth-clients", "no"];
@@ -136,7 +136,7 @@ fn a_cluster_speaks_nothing_but_tls() {
             [format!("--set=tls.cert_file={own}.crt"), format!("--set=tls.key_file={own}.key")];
         let args = [&config, &own[0], &own[1], &join].map(String::as_str);
         assert_turned_away(dir.path(), &args, &format!("it refuses this node: {why}"));
-        says(&first, &format!("no connection from a node at 127.0.0.1: {why}"));
+        says(&first, &format!("rejected a connection from a node at 127.0.0.1: {why}"));
     }
     let line = format!("cannot join: {}: no certificate of a trusted CA", first.address());
     assert_turned_away(dir.path(), &[&other.config("a"), &join], &line);

@@ -67,7 +67,7 @@ fn a_replica_that_differs_is_named_stays_out_and_is_rebuilt() {
         .unwrap();
     assert_eq!(others.body_mut().read_json::<serde_json::Value>().unwrap()["equal"], true);
     asked.expect(&["digest"], 1, &["DIFFERENT"]);
-    asked.expect(&["rebuild", &id], 3, &["has not been found to differ"]);
+    asked.expect(&["rebuild", &id], 3, &["is not marked as diverged"]);
 
     asked.expect(&["verify"], 1, &[&format!("node {id} differs in slots {}", slot / 1024 * 1024)]);
     assert_out_of_service(&cluster.nodes[2]);
@@ -77,7 +77,7 @@ fn a_replica_that_differs_is_named_stays_out_and_is_rebuilt() {
     let asked = &cluster.nodes[0];
     asked.expect(&["status"], 1, &["DIVERGED", &format!("rebuild {id}")]);
     asked.expect(&["transfer", &id], 3, &["does not answer"]);
-    asked.expect(&["rebuild", &sound], 3, &["has not been found to differ"]);
+    asked.expect(&["rebuild", &sound], 3, &["is not marked as diverged"]);
 
     asked.expect(&["rebuild", &id], 0, &["has joined again"]);
     cluster.wait_for("its vote", |c| c.voters() == 3 && c.nodes[2].is_ready());

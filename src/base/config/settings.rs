@@ -202,7 +202,7 @@ settings! {
         /// leading `-` is skipped if it is unavailable.
         bind: Words = "127.0.0.1 -::1" .redis("bind").flag("bind", "ADDRESS...");
         /// Port for Redis clients. By default, the Raft port is this port plus 10000 and the HTTP port is
-        /// this port plus 15000. 0 disables it, and `tls.port` is used instead.
+        /// this port plus 15000. With 0, clients can connect only to `tls.port`.
         port: u16 = "6379" .redis("port").flag("port", "PORT").within(0, 65535);
         /// How a node that is not the leader handles requests for keys. With `forward` it serves them, so any
         /// client can use any node. With `redirect` it returns `-MOVED`, which requires a Redis Cluster
@@ -312,7 +312,7 @@ settings! {
         /// `election_timeout_max_ms` plus a random time between both bounds. It skips the random time if the
         /// leader's process has exited. Lease reads require that no member has a lower value than the leader.
         election_timeout_min_ms: Millis = "400" .within(50, 300_000);
-        /// See `election_timeout_min_ms`.
+        /// Upper bound of the random election timeout; see `election_timeout_min_ms`.
         election_timeout_max_ms: Millis = "800" .within(100, 600_000);
         /// Maximum size of a batch of writes that is forwarded to the leader or stored in one log entry.
         batch_bytes_max: Bytes = "1mb" .within(4 * KB, 64 * MB);

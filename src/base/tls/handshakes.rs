@@ -49,7 +49,10 @@ pub fn accept<T: Send + 'static, F: Future<Output = io::Result<T>> + Send + 'sta
                     Ok(stream) => drop(done.send(Accepted { stream, address, place }).await),
                     // Without the port, so that the log can count repetitions.
                     Err(why) if super::is_refusal(&why) => {
-                        tracing::warn!("no connection from {whom} at {}: {why}", address.ip());
+                        tracing::warn!(
+                            "rejected a connection from {whom} at {}: {why}",
+                            address.ip()
+                        );
                     }
                     Err(error) => tracing::debug!(%error, %address, "no handshake with {whom}"),
                 }

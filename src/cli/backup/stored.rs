@@ -204,7 +204,8 @@ impl Restore {
         seed.finish().map_err(data_failure)?;
         let dir = self.data_dir.display();
         say(format!(
-            "{outcome}run `talus serve --data-dir {dir}` to bootstrap a cluster from it\n"
+            "{outcome}run `talus serve --data-dir {dir}` to bootstrap a cluster from it; add your --config, \
+             because a backup does not include server.password, admin.token or TLS settings\n"
         ));
         Ok(())
     }

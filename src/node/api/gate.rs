@@ -112,7 +112,8 @@ pub(crate) fn warnings(server: &Server, node: raft::NodeId) -> impl Iterator<Ite
         }
         false => is_exposed.then_some("set raft.secret_file or tls.cluster"),
     };
-    let plain = plain.map(|help| format!("node {node} talks to nodes without TLS; {help}"));
+    let plain =
+        plain.map(|help| format!("node {node} allows peer connections without TLS; {help}"));
     let expiry = server.tls.expires_soon().then(|| {
         format!("the certificate of node {node} has expired, or will within two weeks; replace it")
     });

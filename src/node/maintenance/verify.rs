@@ -242,7 +242,7 @@ pub(crate) async fn check_rebuild(
     match facts.member(id).ok_or(MembershipError::UnknownMember(id))?.state {
         State::Diverged => crate::shards::operator::check_dispensable(server, id).await,
         State::Unreachable => Err(MembershipError::Silent(id).into()),
-        _ => Err(Refusal::new(Code::Conflict, format!("node {id} has not been found to differ"))
+        _ => Err(Refusal::new(Code::Conflict, format!("node {id} is not marked as diverged"))
             .help("run `talus cluster verify` to compare the replicas")),
     }
 }

@@ -51,7 +51,7 @@ async fn stand_by(consensus: Consensus<Keyspace>, priority: u32) {
         && let Err(error) = consensus.transfer_leader(Some(successor)).await
         && consensus.status().is_leader()
     {
-        tracing::warn!(%error, "leadership transfer failed: this node remains the leader although its priority is 0");
+        tracing::warn!(%error, "leadership transfer failed; retrying while this node leads with an effective priority of 0");
         tokio::time::sleep(PAUSE).await;
     }
 }

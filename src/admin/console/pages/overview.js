@@ -52,7 +52,7 @@ function numbers({ members }, nodes = []) {
   ];
   return tiles(
     [
-      "Commands per second",
+      "Commands/s",
       rate(samples.at(-1)?.commands),
       readRate + writeRate ? `${percent(readRate / (readRate + writeRate))} reads` : "no reads or writes",
     ],
@@ -105,7 +105,7 @@ export default {
       card(
         "Throughput",
         null,
-        when(stats, () => lines(samples, [["Commands per second", "commands"]], rate)),
+        when(stats, () => lines(samples, [["Commands/s", "commands"]], rate)),
       ),
       card(
         "p99 latency of the slowest node",

@@ -34,7 +34,7 @@ impl Parts {
         let replica = server.replica.load_full();
         let old = replica.marked();
         if old.marks.diverged.is_none() && !replica.is_removed() {
-            return Err(refused("its data has not been found to differ"));
+            return Err(refused("its data is not marked as diverged"));
         }
         let joiner = Joiner::new(&self.peers, self.own_node(old.replica), self.caller());
         let joined = joiner.join(&[address], JOIN_MAX).await;
