@@ -196,6 +196,26 @@ async fn idle_beside_busy(idle_entries: u64, segments_max: usize) {
     }
 }
 
+/// With enough shards, their states fill most of each segment, so even fresh copies look sparse.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_idle_log_stops_copying_its_entries() {
+    let (wal, logs) = open(&MemoryDisk::default(), small_options(), 48).await.expect("opens");
+    let mut shards: Vec<_> = logs.into_iter().map(|(log, model)| Driven::new(log, model)).collect();
+    for shard in &mut shards {
+        shard.step(Step::Vote(Vote::new(1, 2))).await.expect("done");
+    }
+    shards[0].step(entries(1, 1..=100)).await.expect("done");
+    shards[0].settle().await;
+    eventually("a copy", || wal.stats().copied_bytes > 0).await;
+    let mut copied = 0;
+    while copied < wal.stats().copied_bytes {
+        copied = wal.stats().copied_bytes;
+        assert!(copied < 100_000, "the same entries are copied again and again");
+        tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+    }
+    shards[0].check().await;
+}
+
 /// They go one at a time, and nothing that is written later is needed to go on with that.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_files_of_a_long_purge_are_all_removed() {

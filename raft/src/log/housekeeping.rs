@@ -10,6 +10,7 @@
 //! Invariants
 //! * A file is free only after the record that says so is durable, which comes after the purges
 //!   and copies it speaks of.
+//! * Copying ends when the log is idle.
 //! * Housekeeping never holds two shards' locks.
 
 use std::collections::BTreeMap;
@@ -76,6 +77,17 @@ pub(super) struct Housekeeper {
     dead_before: Arc<AtomicU64>,
     /// A step of copying is not durable yet.
     copying: Arc<AtomicBool>,
+    pass: Mutex<Pass>,
+}
+
+/// The state of the log when the current pass of copying began.
+#[derive(Default)]
+struct Pass {
+    /// The first segment that may hold copies from this pass.
+    end: u64,
+    segments: usize,
+    /// Changes whenever an entry is purged, truncated or forgotten.
+    discarded: u64,
 }
 
 /// All shards of the log.
@@ -83,7 +95,13 @@ pub(super) type Shards = Arc<Mutex<BTreeMap<u32, Arc<Shard>>>>;
 
 impl Housekeeper {
     pub(super) fn new(writer: Arc<Writer>, shards: Shards) -> Self {
-        Self { writer, shards, dead_before: Arc::default(), copying: Arc::default() }
+        Self {
+            writer,
+            shards,
+            dead_before: Arc::default(),
+            copying: Arc::default(),
+            pass: Mutex::default(),
+        }
     }
 
     pub(super) fn run(&self) {
@@ -176,6 +194,11 @@ impl Housekeeper {
         if live_in(oldest) > segment.capacity / LIVE_PART && !is_mostly_dead() {
             return Ok(());
         }
+        let held = shards.iter().map(|it| it.range()).map(|(first, next)| next - first).sum();
+        let discarded = self.writer.counters.entries.load(Ordering::Relaxed).wrapping_sub(held);
+        if !self.pass.lock().admits(oldest, Pass { end: filling, segments: count, discarded }) {
+            return Ok(());
+        }
         for shard in shards.iter().filter(|shard| live(shard) > 0) {
             self.copying.store(true, Ordering::Release);
             let (copying, writer) = (self.copying.clone(), self.writer.clone());
@@ -185,6 +208,20 @@ impl Housekeeper {
             }
         }
         Ok(())
+    }
+}
+
+impl Pass {
+    /// Whether `segment` may be copied, starting the `next` pass if necessary.
+    ///
+    /// Segment overhead can make even fresh copies look sparse. They are therefore copied again only after
+    /// entries were discarded or the log has doubled.
+    fn admits(&mut self, segment: u64, next: Self) -> bool {
+        let may_gain = next.discarded != self.discarded || next.segments > 2 * self.segments;
+        if segment >= self.end && may_gain {
+            *self = next;
+        }
+        segment < self.end
     }
 }
 
