@@ -197,7 +197,7 @@ fn a_scan_needs_no_dump_and_goes_on_where_it_has_failed() {
             node,
             &format!("{import} --on-conflict fail"),
             1,
-            &["\"elsewhere\" in db 3 is there"],
+            &["\"elsewhere\" in db 3 already exists"],
         );
         expect(node, &format!("{import} --on-conflict replace"), 0, &["1 keys and 1 libraries"]);
         assert!(!place.exists());
