@@ -87,7 +87,9 @@ row_archive-after-failover() {
 }
 
 printf '%s\n' '| Row | ms | Target |' '|---|--:|--:|'
-for row in ${*:-$(compgen -A function row_ | cut -c5-)}; do
+rows=("$@")
+(($#)) || mapfile -t rows < <(compgen -A function row_ | cut -c5-)
+for row in "${rows[@]}"; do
   (
     dir=$(mktemp -d)
     trap clean_up EXIT

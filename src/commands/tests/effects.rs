@@ -1,6 +1,6 @@
 //! What scripts cannot show: log time, and numbers at the end of all numbers.
 //!
-//! That a command touches its keys where Redis does, `tests/differential.rs` shows for all of them.
+//! That a command touches its keys where Redis does, `tests/differential/` shows for all of them.
 
 use std::time::Duration;
 
