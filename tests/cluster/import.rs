@@ -231,9 +231,14 @@ fn what_a_user_may_not_ask_is_not_taken_to_be_absent() {
     let (source, cluster) = (Source::start(&program, ""), Cluster::start(1));
     source.say("HSET app:hash a 1; HEXPIRE app:hash 100000 FIELDS 1 a; ACL SETUSER app on >word ~app:* +@all -function");
     let (node, url) = (&cluster.nodes[0], format!("redis://app:word@127.0.0.1:{}", source.port));
-    expect(node, &format!("import scan {url}"), 2, &["functions: NOPERM"]);
+    expect(node, &format!("import scan {url}"), 2, &["function libraries: NOPERM"]);
     assert_same(&source, node);
-    expect(node, &format!("migrate verify {url}"), 1, &["differences: 1", "functions: NOPERM"]);
+    expect(
+        node,
+        &format!("migrate verify {url}"),
+        1,
+        &["differences: 1", "function libraries: NOPERM"],
+    );
 }
 
 #[needs(redis)]
