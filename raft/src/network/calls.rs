@@ -144,12 +144,11 @@ mod tests {
 
     #[tokio::test]
     async fn a_stream_is_kept_while_it_is_used_and_closed_afterwards() {
-        let (calls, (far, replies)) = (Calls::default(), stream_of(&[1, 2, 3]));
+        let (calls, (far, replies)) = (Calls::default(), stream_of(&[1, 2]));
         assert_eq!(call(&calls, 7, replies), Some(1));
-        for reply in [2, 3] {
-            assert!(calls.0.lock().keep_if_used());
-            assert_eq!(call(&calls, 7, stream_of(&[9]).1), Some(reply));
-        }
+        assert!(calls.0.lock().keep_if_used());
+        assert_eq!(call(&calls, 7, stream_of(&[9]).1), Some(2));
+        assert!(calls.0.lock().keep_if_used());
         assert!(!far.is_closed());
         let closed = async {
             while !far.is_closed() {
