@@ -179,7 +179,10 @@ impl Cache {
         for part in &self.parts {
             let places = part.lock().rows.places();
             for first in (0..places).step_by(PLACES_AT_ONCE) {
-                let gone = part.lock().remove_from(first, &goes);
+                let mut locked = part.lock();
+                let gone = locked.remove_from(first, &goes);
+                // A plain unlock lets this loop take the lock again before a waiting client is scheduled.
+                MutexGuard::unlock_fair(locked);
                 drop(gone);
             }
         }
