@@ -90,7 +90,7 @@ pub use verbs::{AdminVerb, SessionVerb};
 /// The feature level of this version: of the rules by which it can apply the log. To be raised with
 /// every release that adds a command or changes what one does; [`Command::since_level`] tells the
 /// level of a new row, [`Txn::level`] by which rules an old one is to go.
-pub const FEATURE_LEVEL: u32 = 4;
+pub const FEATURE_LEVEL: u32 = 5;
 
 /// The feature level that has brought sessions of clients, the indexes of writes, fenced writes and leases.
 pub const SESSIONS_LEVEL: u32 = 2;
@@ -100,6 +100,10 @@ pub const MIGRATION_LEVEL: u32 = 3;
 
 /// The feature level that has brought shards.
 pub const SHARDS_LEVEL: u32 = 4;
+
+/// The feature level that adds Redis 7.4 behavior, replicated server configuration and migration from a cluster.
+#[doc(hidden)]
+pub const COMPATIBILITY_LEVEL: u32 = 5;
 
 /// How many databases a client may SELECT. Part of what the log means, hence not a setting.
 pub const DATABASES: u32 = 16;

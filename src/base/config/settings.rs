@@ -281,6 +281,12 @@ settings! {
         /// Leader election priority. The eligible voter with the lowest number is preferred. A node with 0
         /// leads only while no other can, for example when only it has the latest log entries.
         priority: u32 = "100" .redis("replica-priority").within(0, 2_147_483_647).live();
+        /// Highest feature level that this node agrees to; 0 means the highest that its version supports. Set
+        /// it to the current level during an upgrade to keep a rollback possible. It never lowers the level.
+        feature_level_max: u32 = "0" .live();
+        /// File with the password of the source of a live migration, which is then kept out of the Raft log.
+        /// Every node that can lead needs it.
+        source_password_file: String = "";
     }
     /// The HTTP API for health checks, metrics and membership.
     admin: Admin {
@@ -289,6 +295,9 @@ settings! {
         /// If set, /metrics and /v1 require this token as `Authorization: Bearer …`, or a user and password.
         /// If empty, remote requests need a user and local requests need no credentials.
         token: String = "" .secret();
+        /// Allow administration without credentials from this host while `admin.token` is empty. Forwarded
+        /// requests are never trusted. Disable it if a proxy, a sidecar or other users share the host.
+        trust_local: bool = "true";
         /// Timeout for HTTP requests. A membership change waits for data to be copied and continues after its
         /// request times out.
         request_timeout_ms: Millis = "60000" .within(100, 3_600_000);
