@@ -2,6 +2,7 @@
 //!
 //! Invariants
 //! * The note of its end is written after the segments, and after the mark of a gap that it passes over.
+//! * The note may lag, because object stores limit how often one object is overwritten.
 
 use bytes::Bytes;
 use prost::Message;
@@ -118,6 +119,24 @@ impl Archive {
         }
     }
 
+    /// Like [`Self::span`], but also finds segments that were written after the note.
+    #[doc(hidden)]
+    pub async fn latest_span(&self) -> Result<Option<Span>> {
+        let Some(noted) = self.noted().await? else { return self.listed_span().await };
+        let folder = self.repository.path(&self.own(LOG));
+        let offset = Segment { first: noted.last, last: noted.last }.name();
+        let names = self.repository.location.list_after(&folder, &offset).await?;
+        let later =
+            names.iter().filter_map(|it| Segment::named(it)).filter(|it| it.last > noted.last);
+        let Some(segment) = later.max_by_key(|it| it.last) else { return Ok(Some(noted)) };
+        match self.entries(segment).await {
+            Err(Error::Damaged { .. }) => Ok(Some(noted)),
+            entries => {
+                Ok(Some(Span { last: segment.last, fingerprint: entries?.last().map(fingerprint) }))
+            }
+        }
+    }
+
     /// The same by its note, if that can be read.
     pub(super) async fn noted(&self) -> Result<Option<Span>> {
         match self.repository.location.find_json(&self.repository.path(&self.own(ARCHIVED))).await {
@@ -148,9 +167,15 @@ impl Archive {
     /// # Errors
     /// When the location cannot be written to.
     pub async fn skip_to(&self, last: u64) -> Result<Span> {
+        self.note(self.write_gap(last).await?).await
+    }
+
+    /// Like [`Self::skip_to`], but leaves [`Self::note`] to the caller.
+    #[doc(hidden)]
+    pub async fn write_gap(&self, last: u64) -> Result<Span> {
         let name = self.repository.name(GAPS, Gap { shard: self.shard, last }.name());
         self.repository.location.put(&name, Vec::new()).await?;
-        self.begin_after(last).await
+        Ok(Span::after(last))
     }
 
     /// Archives the entries that follow a span, and returns it with those.
@@ -158,6 +183,12 @@ impl Archive {
     /// # Errors
     /// When the location cannot be written to.
     pub async fn append(&self, span: Span, entries: Vec<Committed>) -> Result<Span> {
+        self.note(self.write_segment(span, entries).await?).await
+    }
+
+    /// Like [`Self::append`], but leaves [`Self::note`] to the caller.
+    #[doc(hidden)]
+    pub async fn write_segment(&self, span: Span, entries: Vec<Committed>) -> Result<Span> {
         let follows = entries.iter().zip(span.last + 1..).all(|(entry, at)| entry.index == at);
         assert!(follows && !entries.is_empty(), "the log is archived without gaps");
         let segment = Segment { first: span.last + 1, last: span.last + entries.len() as u64 };
@@ -165,10 +196,12 @@ impl Archive {
         let entries = entries.into_iter().map(|it| Entry { command: it.command, term: it.term });
         let content = Entries { entries: entries.collect() }.encode_to_vec();
         self.repository.location.put(&self.name(segment), content).await?;
-        self.note(Span { last: segment.last, fingerprint }).await
+        Ok(Span { last: segment.last, fingerprint })
     }
 
-    async fn note(&self, span: Span) -> Result<Span> {
+    /// Records the end of the archive.
+    #[doc(hidden)]
+    pub async fn note(&self, span: Span) -> Result<Span> {
         let name = self.repository.path(&self.own(ARCHIVED));
         self.repository.location.put_json(&name, &span).await.map(|()| span)
     }

@@ -111,7 +111,8 @@ impl Location {
     /// When the location cannot be read.
     pub async fn clusters(&self) -> Result<Vec<String>> {
         let is_id = |name: &String| name.len() == 32 && name.bytes().all(|b| b.is_ascii_hexdigit());
-        Ok(self.folders().await?.into_iter().filter(is_id).collect())
+        // This is the first request of a command, so a failure usually means a wrong address.
+        Ok(self.failing_fast().folders().await?.into_iter().filter(is_id).collect())
     }
 
     /// What is here of one cluster.
@@ -121,6 +122,12 @@ impl Location {
 }
 
 impl Repository {
+    /// See [`Location::failing_fast`].
+    #[doc(hidden)]
+    pub fn failing_fast(&self) -> Self {
+        self.location.failing_fast().of(&self.cluster)
+    }
+
     /// The id of the cluster.
     pub fn cluster(&self) -> &str {
         &self.cluster

@@ -24,6 +24,7 @@
 //! * A restore gives the state that was asked for, or nothing.
 
 mod archive;
+mod bucket;
 mod catalog;
 mod create;
 mod flush;

@@ -1,28 +1,27 @@
 //! Where backups lie: a directory or a bucket, as sealed objects by name.
 //!
-//! Credentials of object stores come from the environment, as for their own tools, and are in no message.
-//!
 //! Invariants
 //! * No request is waited for without limit; one that was given up may yet be carried out. To resolve the path of a
 //!   directory, once, has no limit.
 
+use std::fs::{DirBuilder, File};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
-use object_store::aws::AmazonS3Builder;
-use object_store::azure::MicrosoftAzureBuilder;
-use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path as Name;
 use object_store::prefix::PrefixStore;
-use object_store::{ObjectStore, ObjectStoreExt, RetryConfig};
+use object_store::{ObjectStore, ObjectStoreExt};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
 
+use super::bucket::{self, ATTEMPT_TIMEOUT, RETRY_TIMEOUT, Retries};
 use super::seal::{self, Flaw, Key};
 use super::{Error, Result, blocking, joined};
 
@@ -30,19 +29,24 @@ use super::{Error, Result, blocking, joined};
 const OBJECT_BYTES_MAX: u64 = raft::COMMAND_BYTES_MAX as u64 + (64 << 20);
 
 /// A directory has no limit of its own, and that of a network may hang for good.
-const ANSWER_MAX: Duration = Duration::from_secs(300);
+const ANSWER_MAX: Duration = RETRY_TIMEOUT.saturating_add(ATTEMPT_TIMEOUT);
 /// Requests at a time, with those that were given up: each that hangs keeps a thread.
 const UNANSWERED_MAX: usize = 32;
 /// Objects that one request lists or deletes.
 const NAMES_MAX: usize = 1000;
 
 type Store = Arc<dyn ObjectStore>;
+type Listing = stream::BoxStream<'static, object_store::Result<object_store::ObjectMeta>>;
 
 /// A place for backups, and the key for it. A cheap handle.
 #[derive(Clone)]
 pub struct Location {
     text: Arc<str>,
     store: Store,
+    /// The same store with [`Retries::Brief`].
+    brief: Store,
+    /// The path, if the location is a directory.
+    root: Option<Arc<Path>>,
     key: Option<Arc<Key>>,
     turns: Arc<Semaphore>,
     pub(super) answer_max: Duration,
@@ -55,13 +59,24 @@ impl Location {
     /// When it is none of these, or the key cannot be read.
     pub fn new(text: &str, key_file: Option<&Path>) -> Result<Self> {
         let failed = |why| Error::Location { place: text.into(), why };
-        let store = match text.split_once("://") {
-            Some((scheme, rest)) => bucket(scheme, rest).map_err(|why| failed(one_line(&why)))?,
-            None => directory(text).map_err(|why| failed(why.to_string()))?,
+        let url = text.split_once("://");
+        let open = |retries| match url {
+            Some((scheme, rest)) => {
+                bucket::open(scheme, rest, retries).map_err(|why| failed(one_line(&why)))
+            }
+            None => directory(text).map_err(|why| failed(why.to_string())),
         };
+        let (store, brief) = (open(Retries::Persistent)?, open(Retries::Brief)?);
+        let root = std::path::absolute(text).ok().filter(|_| url.is_none()).map(Arc::from);
         let key = key_file.map(Key::read).transpose()?.map(Arc::new);
         let (text, turns) = (text.trim_end_matches('/').into(), Semaphore::new(UNANSWERED_MAX));
-        Ok(Self { text, store, key, turns: turns.into(), answer_max: ANSWER_MAX })
+        Ok(Self { text, store, brief, root, key, turns: turns.into(), answer_max: ANSWER_MAX })
+    }
+
+    /// The same location, which reports an outage within seconds instead of waiting for its end.
+    #[doc(hidden)]
+    pub fn failing_fast(&self) -> Self {
+        Self { store: Arc::clone(&self.brief), ..self.clone() }
     }
 
     /// An object, for people.
@@ -73,7 +88,17 @@ impl Location {
     pub(super) async fn put(&self, name: &str, content: Vec<u8>) -> Result<()> {
         let (key, own) = (self.key.clone(), name.to_owned());
         let object = blocking(move || seal::seal(key.as_deref(), &own, &content)).await;
-        self.ask(name, async |store, name| store.put(&name, object.into()).await.map(drop)).await
+        let cluster = name.split_once('/').map_or("", |(first, _)| first);
+        let private = self.root.as_ref().map(|root| root.join(cluster));
+        let put = async |store: Store, name: Name| {
+            if let Some(dir) = private {
+                blocking(move || create_private(&dir)).await.map_err(|why| {
+                    object_store::Error::Generic { store: "directory", source: why.into() }
+                })?;
+            }
+            store.put(&name, object.into()).await.map(drop)
+        };
+        self.ask(name, put).await
     }
 
     /// The content of an object, if it is there.
@@ -111,7 +136,17 @@ impl Location {
 
     /// The names of the objects in a folder, without that.
     pub(super) async fn list(&self, folder: &str) -> Result<Vec<String>> {
-        let (mut rest, mut names) = (self.store.list(Some(&folder.into())), Vec::new());
+        self.names(folder, self.store.list(Some(&folder.into()))).await
+    }
+
+    /// The names in a folder that sort after `offset`.
+    pub(super) async fn list_after(&self, folder: &str, offset: &str) -> Result<Vec<String>> {
+        let offset = format!("{folder}/{offset}").into();
+        self.names(folder, self.store.list_with_offset(Some(&folder.into()), &offset)).await
+    }
+
+    async fn names(&self, folder: &str, mut rest: Listing) -> Result<Vec<String>> {
+        let mut names = Vec::new();
         loop {
             let page = self.ask(folder, async move |_, _| {
                 let page: Vec<_> = rest.by_ref().take(NAMES_MAX).try_collect().await?;
@@ -188,7 +223,7 @@ async fn delete(store: Store, names: Vec<Name>) -> object_store::Result<()> {
     Ok(())
 }
 
-type Opened = Result<Store, Box<dyn std::error::Error>>;
+pub(super) type Opened = Result<Store, Box<dyn std::error::Error>>;
 
 fn directory(path: &str) -> Opened {
     let path = std::path::absolute(path)?;
@@ -197,28 +232,12 @@ fn directory(path: &str) -> Opened {
     Ok(Arc::new(PrefixStore::new(LocalFileSystem::new().with_fsync(true), path)))
 }
 
-fn bucket(scheme: &str, rest: &str) -> Opened {
-    // It fails if that is done already.
-    let _ = Arc::unwrap_or_clone(talus_base::tls::provider()).install_default();
-    let (bucket, path) = rest.split_once('/').unwrap_or((rest, ""));
-    let retry_timeout = Duration::from_secs(60);
-    let retry = RetryConfig { max_retries: 4, retry_timeout, ..RetryConfig::default() };
-    let store: Box<dyn ObjectStore> = match scheme {
-        "s3" => {
-            let builder = AmazonS3Builder::from_env().with_bucket_name(bucket);
-            Box::new(builder.with_retry(retry).build()?)
-        }
-        "gs" => {
-            let builder = GoogleCloudStorageBuilder::from_env().with_bucket_name(bucket);
-            Box::new(builder.with_retry(retry).build()?)
-        }
-        "az" => {
-            let builder = MicrosoftAzureBuilder::from_env().with_container_name(bucket);
-            Box::new(builder.with_retry(retry).build()?)
-        }
-        _ => return Err("expected a directory or an s3://, gs:// or az:// URL".into()),
-    };
-    Ok(Arc::new(PrefixStore::new(store, Name::parse(path)?)))
+/// Creates a directory and its missing parents durably, accessible only to their owner.
+fn create_private(dir: &Path) -> io::Result<()> {
+    let Some(parent) = dir.parent().filter(|_| !dir.exists()) else { return Ok(()) };
+    create_private(parent)?;
+    DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+    File::open(parent)?.sync_all()
 }
 
 fn last_part(name: &Name) -> String {

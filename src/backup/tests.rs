@@ -404,3 +404,18 @@ async fn a_folder_is_listed_and_emptied_beyond_one_request() {
     location.delete(LOG, names).await.unwrap();
     assert_eq!(location.list(LOG).await, Ok(Vec::new()));
 }
+
+#[tokio::test]
+async fn segments_after_the_note_identify_the_history() {
+    let (mut world, mut other) = (World::new(), World::new());
+    for line in ["SET a 1", "SET b 1", "SET c 1"] {
+        world.write(&[line]);
+        other.write(&["SET other 1"]);
+    }
+    world.archive(1, 1).await;
+    world.archived().write_segment(Span::after(1), world.log[1..].to_vec()).await.unwrap();
+    assert_eq!(world.archived().span().await.unwrap().unwrap().last, 1);
+    let span = world.archived().latest_span().await.unwrap().unwrap();
+    assert_eq!(span.last, 3);
+    assert!(!span.contradicts(&world.log[2]) && span.contradicts(&other.log[2]));
+}

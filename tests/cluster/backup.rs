@@ -13,7 +13,7 @@ use crate::processes::{Cluster, Node, free_port, installed, until, url_at};
 /// A location, and what `talus` needs to use it.
 pub struct Backups {
     pub location: String,
-    env: Vec<(&'static str, String)>,
+    pub env: Vec<(&'static str, String)>,
     dir: tempfile::TempDir,
 }
 
@@ -25,6 +25,17 @@ impl Backups {
 
     fn path(&self, name: &str) -> String {
         format!("{}/{name}", self.dir.path().display())
+    }
+
+    /// A single node that uses the location.
+    pub fn start_node(&self, args: &[&str]) -> Node {
+        let exports = self.env.iter().map(|(name, value)| format!(" && export {name}={value}"));
+        let setup = format!("umask 022{}", String::from_iter(exports));
+        Node::start_after(
+            &setup,
+            self.dir.path(),
+            &[&["--backup-location", &self.location], args].concat(),
+        )
     }
 
     /// A file with a key.
@@ -108,7 +119,7 @@ pub fn metric(node: &Node, name: &str) -> Option<f64> {
 }
 
 /// Waits until all that a node has applied is archived.
-fn await_archive(node: &Node) {
+pub fn await_archive(node: &Node) {
     let applied = metric(node, "raft_applied_index").unwrap();
     until("the archive", || metric(node, "backup_archived_index") >= Some(applied));
 }
@@ -346,7 +357,7 @@ fn the_log_waits_for_a_location_that_fails_but_not_for_ever() {
 }
 
 /// A process that ends with the test.
-struct Running(Child);
+pub struct Running(Child);
 
 impl Drop for Running {
     fn drop(&mut self) {
@@ -356,7 +367,7 @@ impl Drop for Running {
 }
 
 /// rclone's S3, which checks signatures, with one bucket.
-fn serve_s3(backups: &mut Backups) -> Running {
+pub fn serve_s3(backups: &mut Backups) -> Running {
     let (address, root) = (format!("127.0.0.1:{}", free_port()), backups.path("s3"));
     std::fs::create_dir_all(format!("{root}/bucket")).unwrap();
     let mut rclone = Command::new(installed("TALUS_RCLONE"));
@@ -378,10 +389,7 @@ fn serve_s3(backups: &mut Backups) -> Running {
 fn a_bucket_serves_as_a_directory_does() {
     let mut backups = Backups::new();
     let _server = serve_s3(&mut backups);
-    let exports = backups.env.iter().map(|(name, value)| format!("export {name}={value}"));
-    let exports = Vec::from_iter(exports).join(" && ");
-    let args = ["--backup-location", &backups.location, "--set", "backup.keep=1"];
-    let node = Node::start_after(&exports, backups.dir.path(), &args);
+    let node = backups.start_node(&["--set", "backup.keep=1"]);
     fill(&node, "large", 50);
     backups.create(&node);
     node.say("SET small 1");
@@ -396,4 +404,15 @@ fn a_bucket_serves_as_a_directory_does() {
     backups.env.push(("AWS_SECRET_ACCESS_KEY", "wrong-hush".into()));
     let said = backups.read("list", &[], 1, &["s3://bucket/some/path", "403"]);
     assert!(said.lines().count() == 1 && !said.contains("hush"), "{said}");
+}
+
+#[test]
+fn a_new_backup_directory_is_private() {
+    use std::os::unix::fs::MetadataExt;
+    let backups = Backups::new();
+    backups.create(&backups.start_node(&[]));
+    // The folder of the cluster, and the location.
+    for dir in backups.objects("files")[0].ancestors().skip(2).take(2) {
+        assert_eq!(dir.metadata().unwrap().mode() & 0o777, 0o700, "{dir:?}");
+    }
 }

@@ -3,6 +3,7 @@
 mod addresses;
 mod backup;
 mod backup_archives;
+mod backup_outages;
 mod backup_shards;
 mod blocking;
 mod changes;

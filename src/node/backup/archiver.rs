@@ -60,7 +60,7 @@ pub(super) async fn run(server: Arc<Server>, location: Location) {
 /// Fails if the archive of any shard with a replica here is of another history.
 pub(super) async fn check_history(repository: &Repository, shards: &Shards) -> Result<()> {
     let check = |replica: Arc<Replica>| async move {
-        let span = repository.archive(replica.consensus.shard()).span().await?;
+        let span = repository.archive(replica.consensus.shard()).latest_span().await?;
         is_own(repository, &replica, span.unwrap_or(Span::after(0)), BARRIER_MAX).await.map(drop)
     };
     all(shards.replicas().into_iter().map(check).collect()).await.into_iter().collect()
@@ -69,7 +69,7 @@ pub(super) async fn check_history(repository: &Repository, shards: &Shards) -> R
 /// Archives a log up to the index of a part that is about to be written. The first backup begins the archive so.
 pub(super) async fn catch_up(repository: &Repository, replica: &Replica, index: u64) -> Result<()> {
     let archive = repository.archive(replica.consensus.shard());
-    let found = archive.span().await?;
+    let found = archive.latest_span().await?;
     // An earlier backup may lead to the birth of a child.
     let first = birth_of(replica).unwrap_or(u64::MAX).min(index.saturating_sub(1));
     let mut span = found.unwrap_or(Span::after(first));
@@ -79,11 +79,17 @@ pub(super) async fn catch_up(repository: &Repository, replica: &Replica, index: 
     while span.last < index {
         let entries = entries_after(replica, span.last, SEGMENT_BYTES).await?;
         span = match found {
-            _ if !entries.is_empty() => archive.append(span, entries).await?,
-            None => archive.begin_after(index).await?,
+            _ if !entries.is_empty() => archive.write_segment(span, entries).await?,
+            None => Span::after(index),
             // A gap is the leader's to declare.
             Some(_) => break,
         };
+    }
+    if found.is_none() {
+        archive.note(span).await?;
+    } else if found != Some(span) {
+        // The backup does not depend on the note. The archiver retries it and reports failures.
+        let _ = repository.failing_fast().archive(replica.consensus.shard()).note(span).await;
     }
     Ok(())
 }
@@ -142,6 +148,8 @@ struct Track {
     archived_ms: Option<u64>,
     /// Rounds in a row in which the archive has stood still before the beginning of its log.
     misses: u32,
+    /// This replica has extended the archive beyond its note.
+    owes_note: bool,
     error: Option<Error>,
 }
 
@@ -159,7 +167,7 @@ struct Visit {
 impl Archiver {
     fn new(system: &Replica, location: &Location) -> Self {
         system.hold.set(&system.consensus, 0, None);
-        let repository = location.of(system.identity.cluster());
+        let repository = location.failing_fast().of(system.identity.cluster());
         Self { life: life_of(system), repository, rounds: 0, tracks: BTreeMap::new() }
     }
 
@@ -180,7 +188,8 @@ impl Archiver {
     fn visits(&mut self, shards: &Shards, archived_ms: Option<u64>) -> Vec<Visit> {
         let (now_ms, is_for_all) = (wall_clock_ms(), self.rounds.is_multiple_of(2));
         let seen = (0, archived_ms.unwrap_or(now_ms));
-        let new = || Track { span: None, seen, archived_ms, misses: 0, error: None };
+        let new =
+            || Track { span: None, seen, archived_ms, misses: 0, owes_note: false, error: None };
         let visit = |replica: Arc<Replica>| {
             let mut track = self.tracks.remove(&key_of(&replica)).unwrap_or_else(new);
             let (leads, now) = (replica.leads(), (replica.consensus.applied(), now_ms));
@@ -266,7 +275,10 @@ impl Visit {
         let shard = replica.consensus.shard();
         // Without its beginning there is a gap, unless another replica has it.
         let unbegun = || shard.first_slot().map(|_| Span::after(birth_of(replica).unwrap_or(0)));
-        let found = repository.archive(shard).span().await?.or_else(unbegun);
+        let archive = repository.archive(shard);
+        let found =
+            if known.is_some() { archive.span().await } else { archive.latest_span().await };
+        let found = found?.or_else(unbegun);
         // A slow node may have written down less than there is.
         let span = found.map(|found| known.filter(|it| it.last > found.last).unwrap_or(found));
         match span.filter(|_| span != known) {
@@ -275,7 +287,19 @@ impl Visit {
         }
     }
 
+    /// Writes the segments that are due, and then the note once.
     async fn archive(&mut self, repository: &Repository) {
+        let before = self.track.span;
+        self.write_due(repository).await;
+        self.track.owes_note |= self.track.span != before;
+        if let Some(span) = self.track.span.filter(|_| self.track.owes_note) {
+            let noted = repository.archive(self.replica.consensus.shard()).note(span).await;
+            self.track.owes_note = noted.is_err();
+            self.track.error = self.track.error.take().or(noted.err());
+        }
+    }
+
+    async fn write_due(&mut self, repository: &Repository) {
         let Some((due, due_ms)) = self.due else { return };
         while let Some(behind) = self.track.span.filter(|span| span.last < due) {
             match self.extend(repository, behind).await {
@@ -292,7 +316,7 @@ impl Visit {
         let shard = self.replica.consensus.shard();
         let entries = entries_after(&self.replica, span.last, SEGMENT_BYTES).await?;
         if !entries.is_empty() {
-            return repository.archive(shard).append(span, entries).await.map(Some);
+            return repository.archive(shard).write_segment(span, entries).await.map(Some);
         }
         let status = self.replica.consensus.status();
         self.track.misses += u32::from(self.leads);
@@ -309,7 +333,7 @@ impl Visit {
             );
         }
         self.has_skipped = true;
-        repository.archive(shard).skip_to(last).await.map(Some)
+        repository.archive(shard).write_gap(last).await.map(Some)
     }
 
     fn note(&mut self, span: Option<Span>) {

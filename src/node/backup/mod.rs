@@ -84,7 +84,7 @@ async fn keep_schedule(server: Arc<Server>, location: Location) {
 
 /// Brings up to date what is known of the location.
 async fn look(server: &Server, location: &Location) -> talus_backup::Result<Known> {
-    let repository = location.of(server.replica.load().identity.cluster());
+    let repository = location.failing_fast().of(server.replica.load().identity.cluster());
     let archive = repository.archive(ShardId::SYSTEM);
     let backups = async {
         let backups = repository.backups().await?;
