@@ -259,7 +259,7 @@ impl<S: StateMachine> RaftSnapshotBuilder<Types<S>> for Builder<S> {
         let dir = match blocking(move || snapshots.build(checkpointer, applied_in)).await {
             // An error would stop openraft. A snapshot that is no newer than the last one it ignores: no log is
             // purged, and whoever wants one asks again.
-            Err(error) if error.kind() == io::ErrorKind::StorageFull && !self.is_needed => {
+            Err(error) if crate::error::is_out_of_space(&error) && !self.is_needed => {
                 tracing::warn!(
                     "not enough disk space for a snapshot; the Raft log is retained until space is freed"
                 );

@@ -75,3 +75,8 @@ pub enum SnapshotError {
     #[error("consensus has stopped: {0}")]
     Stopped(String),
 }
+
+/// Whether an operation failed because the disk or a quota is full, so that it can succeed later.
+pub(crate) fn is_out_of_space(error: &std::io::Error) -> bool {
+    matches!(error.kind(), std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded)
+}

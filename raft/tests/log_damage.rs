@@ -209,6 +209,11 @@ async fn a_failed_sync_is_fatal() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_write_in_place_outlives_a_full_disk() {
+    a_write_waits_after(std::io::ErrorKind::StorageFull).await;
+    a_write_waits_after(std::io::ErrorKind::QuotaExceeded).await;
+}
+
+async fn a_write_waits_after(error: std::io::ErrorKind) {
     let (disk, moment) = (MemoryDisk::default(), Duration::from_millis(50));
     let options = WalOptions { in_place_max: Duration::MAX, ..small_options() };
     let (wal, _) = Wal::open_on(Arc::new(disk.clone()), options).expect("opens");
@@ -217,11 +222,11 @@ async fn a_write_in_place_outlives_a_full_disk() {
     shard.settle().await;
     // Until the thread is idle: every other step is written in place.
     tokio::time::sleep(moment).await;
-    disk.set_full(true);
+    disk.set_full(Some(error));
     shard.step(Step::Append(vec![entry(2, 10)])).await.expect("queued");
     eventually("the log to wait for disk space", || wal.awaits_room()).await;
     assert!(shard.log.flushed().index() < Some(2));
-    disk.set_full(false);
+    disk.set_full(None);
     shard.log.flushed().reached(2).await.expect("flushed");
     wal.close();
     let (_wal, logs) = open(&disk.snapshot(), small_options(), 1).await.expect("opens");

@@ -7,12 +7,12 @@
 //! * Only what comes before the sync of a chunk is repeated: the same bytes at the same place. After a sync that has
 //!   failed nobody knows what the file holds.
 
-use std::io::ErrorKind;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use super::writer::Writer;
 use super::{LogError, Result, Wal};
+use crate::error::is_out_of_space;
 
 /// Between two attempts.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -44,5 +44,5 @@ impl Writer {
 }
 
 pub(super) fn lacks_room<T>(done: &Result<T>) -> bool {
-    matches!(done, Err(LogError::Io { source, .. }) if source.kind() == ErrorKind::StorageFull)
+    matches!(done, Err(LogError::Io { source, .. }) if is_out_of_space(source))
 }

@@ -306,7 +306,7 @@ impl Snapshots {
 
 /// Whether something has failed for want of room.
 pub(crate) fn lacks_room<T>(done: &io::Result<T>) -> bool {
-    done.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::StorageFull)
+    done.as_ref().is_err_and(crate::error::is_out_of_space)
 }
 
 #[cfg(test)]

@@ -32,7 +32,7 @@ struct Content {
     /// Every sync fails, though the power does not.
     syncs_fail: bool,
     /// Nothing can be written, not even over what is there.
-    is_full: bool,
+    full: Option<ErrorKind>,
     power: Option<Power>,
 }
 
@@ -116,9 +116,9 @@ impl MemoryDisk {
         self.0.lock().syncs_fail = true;
     }
 
-    /// Whether writes find no room from now on.
-    pub fn set_full(&self, is_full: bool) {
-        self.0.lock().is_full = is_full;
+    /// Makes all writes fail with this error from now on, or succeed again.
+    pub fn set_full(&self, full: Option<ErrorKind>) {
+        self.0.lock().full = full;
     }
 
     /// Writes, syncs, creations and so on so far.
@@ -245,8 +245,8 @@ impl DiskFile for MemoryFile {
         if content.is_dark() {
             return Err(no_power());
         }
-        if content.is_full {
-            return Err(ErrorKind::StorageFull.into());
+        if let Some(kind) = content.full {
+            return Err(kind.into());
         }
         let (begin, end) = (offset as usize, offset as usize + bytes.len());
         let file = &mut content.files[self.number];
