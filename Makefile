@@ -54,7 +54,7 @@ COMPAT := tests/compatibility/run.py --tests $(REDIS_TESTS)
 ARGS ?=
 
 .PHONY: run build dist test test-full one quick differential compat lint audit doc docs jepsen jepsen-full jepsen-mutants simulate bench fix
-.PHONY: harness upgrade relatives setup setup-lint setup-nextest setup-test setup-compat setup-node setup-clients setup-jepsen setup-jepsen-full setup-bench
+.PHONY: fuzz harness upgrade relatives setup setup-lint setup-nextest setup-test setup-compat setup-node setup-clients setup-jepsen setup-jepsen-full setup-bench
 
 run: build
 	$(RELEASE)/talus serve $(ARGS)
@@ -97,6 +97,13 @@ differential: setup-test
 	DIFFERENTIAL_SECONDS=$(or $(SECONDS),600) $(if $(GROUP),DIFFERENTIAL=$(GROUP)) \
 	  $(INTEGRATION) differential:: -- --nocapture
 
+# Fuzzes each parser for ten minutes. One, for longer: make fuzz TARGETS=rdb SECONDS=3600
+TARGETS ?= resp rdb aof config json lua lua-libraries
+LIBFUZZER := --features talus-fuzz/libfuzzer
+fuzz: setup
+	RUSTC_WORKSPACE_WRAPPER=$(CHECKOUT)tests/fuzz/instrument.sh cargo build $(CARGO_FLAGS) $(LIBFUZZER) --bin talus-fuzz
+	tests/fuzz/run.sh $(DEBUG)/talus-fuzz $(CACHE)/fuzz $(or $(SECONDS),600) $(TARGETS)
+
 # Redis's own tests, all of them; some units: make compat ARGS="type/hash keyspace"
 compat: build setup-test $(REDIS_TESTS)
 	$(COMPAT) --talus $(RELEASE)/talus $(ARGS)
@@ -136,7 +143,7 @@ lint: setup setup-lint
 	  else echo "skipped: shellcheck"; false $(OPTIONAL); fi
 	@if [ -x $(DENY) ]; then $(DENY) --locked --workspace check bans licenses sources; \
 	  else echo "skipped: licences and versions with known advisories (deny.toml)"; fi
-	cargo clippy $(CARGO_FLAGS) --all-targets -- -D warnings
+	cargo clippy $(CARGO_FLAGS) $(LIBFUZZER) --all-targets -- -D warnings
 
 # All of RustSec's advisories, as they are today. It needs GitHub, so it is no part of `make test`.
 audit: setup-lint
