@@ -2,11 +2,13 @@
 
 use super::flags::Settings;
 use clap::{Args, Subcommand, ValueEnum};
+use std::fs::File;
 use std::path::PathBuf;
 use talus_admin::failure::Failure;
+use talus_base::config::convert::convert;
 use talus_base::config::live::show;
 use talus_base::config::reference::{effective, reference};
-use talus_base::config::{Loaded, Sources};
+use talus_base::config::{Live, Loaded, Sources};
 
 #[derive(Subcommand)]
 pub enum Configuration {
@@ -20,6 +22,11 @@ pub enum Configuration {
     Show(Show),
     /// Print a configuration file with every setting, its default and its description
     Init,
+    /// Print a configuration file of Redis, Valkey or Pika as TOML, including its passwords
+    Convert {
+        /// File to convert, such as redis.conf or pika.conf
+        file: PathBuf,
+    },
 }
 
 #[derive(Args)]
@@ -43,7 +50,13 @@ enum Format {
 impl Configuration {
     pub fn run(self) -> Result<(), Failure> {
         match self {
-            Configuration::Check { file } => check(file),
+            Configuration::Check { file } => check(Sources::of_process(file, Vec::new()).load()?),
+            Configuration::Convert { file } => {
+                let converted = convert(&file)?;
+                warn(&converted.warnings);
+                super::say(converted.toml);
+                Ok(())
+            }
             Configuration::Show(show) => {
                 super::say(show.print()?);
                 Ok(())
@@ -56,18 +69,30 @@ impl Configuration {
     }
 }
 
-fn check(file: Option<PathBuf>) -> Result<(), Failure> {
-    let loaded = Sources::of_process(file, Vec::new()).load()?;
-    for warning in &loaded.warnings {
+pub fn warn(warnings: &[String]) {
+    for warning in warnings {
         eprintln!("warning: {warning}");
     }
+}
+
+/// Reports the warnings, and validates the ACL rules and command names in the settings.
+pub fn check(mut loaded: Loaded) -> Result<(), Failure> {
+    warn(&loaded.warnings);
+    // A configuration may be checked on another host, where the files that it names are missing.
+    if loaded.config.server.users.0.is_empty()
+        && File::open(&loaded.config.server.acl_file).is_err()
+    {
+        loaded.config.server.acl_file.clear();
+    }
+    talus_server::FirstUsers::read(&Live::new(loaded)).map_err(Failure::new)?;
     println!("the settings are right");
     Ok(())
 }
 
 impl Show {
     pub fn print(self) -> Result<String, Failure> {
-        let Loaded { config, origins, .. } = self.settings.load()?;
+        let Loaded { config, origins, warnings, .. } = self.settings.load()?;
+        warn(&warnings);
         let shown = show(&config, &origins);
         Ok(match self.output {
             Format::Toml => effective(&config, &shown, self.origin),

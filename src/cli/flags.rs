@@ -8,7 +8,7 @@ use talus_base::config::{Flag, Loaded, SETTINGS, Setting, Sources};
 /// Settings given as options, and the file with the others.
 #[derive(Args)]
 pub struct Settings {
-    /// Configuration file: TOML, or Redis-style `name value` lines if its name ends in .conf
+    /// Configuration file: TOML, or a file of Redis or Valkey
     #[arg(long, value_name = "FILE", env = "TALUS_CONFIG")]
     config: Option<PathBuf>,
     /// Override any setting, as section.key=value; may be repeated

@@ -1,7 +1,7 @@
 //! `talus serve`: run a node.
 
-use super::Node;
 use super::flags::Settings;
+use super::{Node, configuration};
 use clap::Args;
 use rustix::process::{Signal, getpid, kill_process};
 use std::io::Read;
@@ -28,13 +28,10 @@ pub struct Serve {
 impl Serve {
     pub fn run(self, node: Node) -> Result<(), Failure> {
         let loaded = self.settings.load()?;
-        for warning in &loaded.warnings {
-            eprintln!("warning: {warning}");
-        }
         if self.check_only {
-            println!("the settings are right");
-            return Ok(());
+            return configuration::check(loaded);
         }
+        configuration::warn(&loaded.warnings);
         if self.until_stdin_closes {
             std::thread::spawn(stop_when_stdin_closes);
         }

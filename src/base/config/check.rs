@@ -23,6 +23,8 @@ const CHECKS: &[fn(&Config) -> Option<Problem>] = &[
     batches,
     memory,
     certificates,
+    tls_policy,
+    renamed_commands,
     trace,
 ];
 
@@ -165,6 +167,19 @@ fn certificates(config: &Config) -> Option<Problem> {
     let lacks_own = shows && files.contains(&false);
     problem(lacks_own, "TLS needs both tls.cert_file and tls.key_file", HELP).or_else(|| {
         let message = "tls.auth_clients, tls.cluster and tls.replication need tls.ca_cert_file";
-        problem(checks && tls.ca_cert_file.is_empty(), message, HELP)
+        problem(checks && tls.ca_cert_file.is_empty() && tls.ca_cert_dir.is_empty(), message, HELP)
     })
+}
+
+fn tls_policy(config: &Config) -> Option<Problem> {
+    let message = crate::tls::Policy::of(config).err()?;
+    problem(true, message, "an empty value allows everything that Talus supports")
+}
+
+fn renamed_commands(config: &Config) -> Option<Problem> {
+    let entry = config.server.renamed_commands.0.iter().position(|words| words.len() != 2)? + 1;
+    let message = format!(
+        "entry {entry} of server.renamed_commands (rename-command) must be a command and its new name"
+    );
+    problem(true, message, "the new name \"\" disables the command")
 }

@@ -30,6 +30,8 @@ struct SourcesKept {
     origins: Vec<Origin>,
     file: Option<PathBuf>,
     options: Vec<(String, String, String)>,
+    /// Already reported.
+    warnings: Vec<String>,
 }
 
 /// Where `server.clients_max` comes from once it has been lowered.
@@ -87,8 +89,12 @@ pub fn matching(
 impl Live {
     /// Takes over what was loaded.
     pub fn new(loaded: Loaded) -> Live {
-        let sources =
-            SourcesKept { origins: loaded.origins, file: loaded.file, options: loaded.options };
+        let sources = SourcesKept {
+            origins: loaded.origins,
+            file: loaded.file,
+            options: loaded.options,
+            warnings: loaded.warnings,
+        };
         Live(Arc::new(Shared {
             current: ArcSwap::from_pointee(loaded.config),
             sources: Mutex::new(sources),
@@ -120,7 +126,9 @@ impl Live {
     /// `CONFIG GET`: names and values that match any of the patterns, each once.
     pub fn get(&self, patterns: &[impl AsRef<[u8]>]) -> Vec<(String, String)> {
         let config = self.config();
-        let settings = SETTINGS.iter().map(|row| (row.config_name(), row.value(&config).redis()));
+        // As in Redis, users and renamed commands are not parameters of CONFIG.
+        let rows = SETTINGS.iter().filter(|row| !row.is_multiline());
+        let settings = rows.map(|row| (row.config_name(), row.value(&config).redis()));
         let constants =
             redis::CONSTANTS.iter().map(|(name, value)| (name.to_string(), value.to_string()));
         let aliases = redis::ALIASES.iter().filter_map(|(name, _)| {
@@ -186,6 +194,10 @@ impl Live {
         self.provide_more_files(&config)
             .map_err(|_| "server.clients_max exceeds the limit on open files")?;
         sources.origins = origins;
+        for warning in read.warnings.iter().filter(|it| !sources.warnings.contains(it)) {
+            tracing::warn!("{warning}");
+        }
+        sources.warnings = read.warnings;
         self.0.current.store(Arc::new(config));
         self.0.changed.send_replace(());
         Ok(differences)
@@ -228,6 +240,15 @@ impl Live {
         show(&config, &self.0.sources.lock().origins)
     }
 
+    /// Whether a file, variable, option or client has set the setting called `name`.
+    #[doc(hidden)]
+    pub fn is_set(&self, name: &str) -> bool {
+        redis::setting(name).is_some_and(|row| {
+            let origin = &self.0.sources.lock().origins[index_of(row)];
+            !matches!(origin, Origin::Default | Origin::Machine(_))
+        })
+    }
+
     /// The file that `rewrite` changes.
     pub fn file(&self) -> Option<PathBuf> {
         self.0.sources.lock().file.clone()
@@ -255,7 +276,10 @@ enum Target {
 impl Target {
     fn find(name: &str) -> Option<Target> {
         let constant = || redis::constant(name).map(Target::Constant);
-        redis::setting(name).map(Target::Setting).or_else(constant)
+        redis::setting(name)
+            .filter(|row| !row.is_multiline())
+            .map(Target::Setting)
+            .or_else(constant)
     }
 
     fn setting(&self) -> Option<&'static Setting> {

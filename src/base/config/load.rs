@@ -3,12 +3,14 @@
 //! Each value remembers where it came from. Nothing is used unless everything is right.
 
 use super::check::check;
+use super::environment;
 use super::memory::Memory;
 use super::problem::Problem;
 use super::settings::{Config, SETTINGS, Setting};
 use super::source::{self, Assignment, Contents};
+use crate::tls::Policy;
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 /// Where a value came from.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -88,7 +90,9 @@ impl Sources {
     pub fn of_process(file: Option<PathBuf>, options: Vec<(String, String, String)>) -> Sources {
         let text = |os: std::ffi::OsString| os.into_string().ok();
         let variables = std::env::vars_os();
-        let environment = variables.filter_map(|(name, value)| Some((text(name)?, text(value)?)));
+        let environment = variables.filter_map(|(name, value)| {
+            Some((text(name)?, text(value).unwrap_or_else(|| environment::NOT_TEXT.into())))
+        });
         Sources { file, environment: environment.collect(), options, memory: Memory::of_process() }
     }
 
@@ -96,17 +100,33 @@ impl Sources {
     pub fn load(self) -> Result<Loaded, Vec<Problem>> {
         let mut merge = Merge::default();
         if let Some(file) = &self.file {
-            merge.file(file);
+            merge.add(source::read_file(file, source::refuse_pika), Origin::File);
         }
-        for (name, value) in &self.environment {
-            merge.variable(name, value);
-        }
-        merge.loaded.options.clone_from(&self.options);
-        for (name, value, option) in self.options {
-            merge.option(&name, value, option);
-        }
+        merge.add(environment::read(&self.environment), Origin::Environment);
+        merge.add(read_options(&self.options), Origin::CommandLine);
+        merge.loaded.options = self.options;
         merge.finish(self.file, self.memory)
     }
+}
+
+/// Loads the contents of a file without any other source.
+pub(super) fn load_contents(contents: Contents) -> Result<Loaded, Vec<Problem>> {
+    let mut merge = Merge::default();
+    merge.add(contents, Origin::File);
+    merge.finish(None, None)
+}
+
+fn read_options(options: &[(String, String, String)]) -> Contents {
+    let mut contents = Contents::default();
+    for (name, text, place) in options.iter().cloned() {
+        match super::redis::setting(&name) {
+            Some(setting) => contents.assignments.push(Assignment { setting, text, place }),
+            None => {
+                contents.problems.push(Problem { place: Some(place), ..Problem::unknown(&name) })
+            }
+        }
+    }
+    contents
 }
 
 #[derive(Default)]
@@ -116,56 +136,24 @@ struct Merge {
 }
 
 impl Merge {
-    fn file(&mut self, file: &Path) {
-        let name = file.display().to_string();
-        let contents = match std::fs::read_to_string(file) {
-            Ok(text) => source::read(&name, &text),
-            Err(error) => return self.problem(name, error.to_string(), None),
-        };
-        let Contents { assignments, problems, warnings } = contents;
-        self.problems.extend(problems);
-        self.loaded.warnings.extend(warnings);
-        for assignment in assignments {
-            self.assign(assignment, Origin::File);
-        }
-    }
-
-    /// Sections and keys are set apart by two underscores, which no other variable of ours has.
-    fn variable(&mut self, name: &str, value: &str) {
-        if !name.starts_with("TALUS_") || !name.contains("__") {
-            return;
-        }
-        match SETTINGS.iter().find(|row| row.variable() == name) {
-            Some(setting) => {
-                let assignment = Assignment { setting, text: value.into(), place: name.into() };
-                self.assign(assignment, Origin::Environment);
-            }
-            None => {
-                let variables = SETTINGS.iter().map(Setting::variable);
-                let help = super::problem::nearest(name, variables);
-                let help = help.map(|near| format!("did you mean {near}?"));
-                self.problem(
-                    name.into(),
-                    "this environment variable matches no setting".into(),
-                    help,
-                );
+    /// Applies one source. The lines of a list add up within a source, and replace those of earlier sources.
+    fn add(&mut self, contents: Contents, origin: fn(String) -> Origin) {
+        self.problems.extend(contents.problems);
+        self.loaded.warnings.extend(contents.warnings);
+        let mut lists: Vec<Assignment> = Vec::new();
+        for next in contents.assignments {
+            match lists.iter_mut().find(|list| index_of(list.setting) == index_of(next.setting)) {
+                Some(list) => list.text.extend(["\n", &next.text]),
+                None if next.setting.is_multiline() => lists.push(next),
+                None => self.assign(next, origin),
             }
         }
-    }
-
-    fn option(&mut self, name: &str, text: String, option: String) {
-        match super::redis::setting(name) {
-            Some(setting) => {
-                self.assign(Assignment { setting, text, place: option }, Origin::CommandLine);
-            }
-            None => {
-                self.problems.push(Problem { place: Some(option), ..Problem::unknown(name) });
-            }
-        }
+        lists.into_iter().for_each(|list| self.assign(list, origin));
     }
 
     fn assign(&mut self, assignment: Assignment, origin: fn(String) -> Origin) {
         let Assignment { setting, text, place } = assignment;
+        let text = self.loaded.cap_former_value(setting, text);
         match setting.assign(&mut self.loaded.config, &text) {
             Ok(()) => self.loaded.origins[index_of(setting)] = origin(place),
             Err(why) => {
@@ -187,7 +175,11 @@ impl Merge {
     ) -> Result<Loaded, Vec<Problem>> {
         (self.loaded.file, self.loaded.memory) = (file, memory);
         self.loaded.fit_machine();
+        self.loaded.keep_http_address();
         self.problems.extend(check(&self.loaded.config));
+        self.loaded
+            .warnings
+            .extend(Policy::of(&self.loaded.config).map(|it| it.warnings).unwrap_or_default());
         if self.problems.is_empty() { Ok(self.loaded) } else { Err(self.problems) }
     }
 }

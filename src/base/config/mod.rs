@@ -13,29 +13,41 @@ pub mod address;
 pub mod check;
 mod clients;
 mod consistency;
+#[doc(hidden)]
+pub mod convert;
 mod disk;
+mod environment;
 mod events;
 pub mod files;
 mod groups;
+mod lines;
 pub mod live;
 pub mod load;
 mod memory;
+mod pika;
 mod portion;
 pub mod problem;
 pub mod redis;
+mod redis_conf;
 pub mod reference;
 pub mod rewrite;
+mod row;
 mod save_points;
 pub mod settings;
 pub mod source;
 #[cfg(test)]
 mod tests;
+#[doc(hidden)]
+pub mod text;
+mod upgraded;
 pub mod value;
 
 pub use address::{Advertised, Binding};
 pub use consistency::Consistency;
 pub use disk::Disk;
 pub use events::EventClasses;
+#[doc(hidden)]
+pub use lines::Lines;
 pub use live::{Live, SetError, matching};
 pub use load::{Loaded, Origin, Sources};
 pub use memory::Memory;

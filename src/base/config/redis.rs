@@ -38,6 +38,15 @@ pub const ALIASES: &[(&str, &str)] = &[
     ("slave-priority", "replica-priority"),
 ];
 
+/// Valkey's names of settings. They are accepted, but `CONFIG GET` does not list them.
+const VALKEY_ALIASES: &[(&str, &str)] = &[
+    ("commandlog-execution-slower-than", "slowlog-log-slower-than"),
+    ("commandlog-slow-execution-max-len", "slowlog-max-len"),
+    ("log-format", "log.format"),
+    ("primaryauth", "masterauth"),
+    ("primaryuser", "masteruser"),
+];
+
 /// The value of a constant, by its name in any case.
 pub fn constant(name: &str) -> Option<&'static (&'static str, &'static str)> {
     CONSTANTS.iter().find(|(known, _)| known.eq_ignore_ascii_case(name))
@@ -45,7 +54,8 @@ pub fn constant(name: &str) -> Option<&'static (&'static str, &'static str)> {
 
 /// The row that Redis knows by `name`, or whose path is `name`; in any case of letters.
 pub fn setting(name: &str) -> Option<&'static Setting> {
-    let alias = ALIASES.iter().find(|(older, _)| older.eq_ignore_ascii_case(name));
+    let alias =
+        ALIASES.iter().chain(VALKEY_ALIASES).find(|(older, _)| older.eq_ignore_ascii_case(name));
     let name = alias.map_or(name, |(_, newer)| newer);
     SETTINGS.iter().find(|setting| {
         setting.redis_name.is_some_and(|known| known.eq_ignore_ascii_case(name))
@@ -64,39 +74,7 @@ const SIZED_FOR_REDIS: &[&str] = &["maxmemory", "repl-backlog-size", "save"];
 /// Whether a `redis.conf` may hold `name` although nothing here depends on it.
 pub fn is_without_effect(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
-    let known = |set: &str| set.split_whitespace().any(|word| word == name);
     constant(&name).is_some()
         || SIZED_FOR_REDIS.contains(&name.as_str())
-        || known(EXACT)
-        || FAMILIES.iter().any(|start| name.starts_with(start))
+        || super::redis_conf::ignored::contains(&name)
 }
-
-/// Directives of Redis that have nothing to act on: no forks, no replication buffers, no AOF or
-/// RDB files beside the log. Sizes of small values are the same on all nodes, so no file of one node sets them.
-const EXACT: &str = "
-    activerehashing aof-load-truncated aof-rewrite-incremental-fsync
-    aof-timestamp-enabled aof-use-rdb-preamble aof_rewrite_cpulist appenddirname appendfilename
-    auto-aof-rewrite-min-size auto-aof-rewrite-percentage bgsave_cpulist bio_cpulist
-    crash-log-enabled crash-memcheck-enabled dbfilename disable-thp
-    dynamic-hz hll-sparse-max-bytes jemalloc-bg-thread lfu-decay-time lfu-log-factor
-    locale-collate maxmemory-eviction-tenacity
-    oom-score-adj oom-score-adj-values pidfile proc-title-template
-    propagation-error-behavior rdb-del-sync-files rdb-save-incremental-fsync rdbchecksum
-    rdbcompression sanitize-dump-payload server_cpulist set-proc-title shutdown-on-sigint
-    shutdown-on-sigterm shutdown-timeout socket-mark-id supervised syslog-enabled syslog-facility
-    syslog-ident unixsocketperm";
-
-const FAMILIES: &[&str] = &[
-    "active-defrag-",
-    "active-expire-",
-    "cluster-",
-    "hash-max-",
-    "list-compress-",
-    "list-max-",
-    "repl-",
-    "replica-",
-    "set-max-",
-    "slave-",
-    "stream-node-",
-    "zset-max-",
-];

@@ -3,10 +3,12 @@
 //! The file is replaced as a whole: whoever reads it finds the old or the new one.
 
 use super::settings::{Config, Setting};
-use super::source::{Syntax, words};
+use super::source::Syntax;
 use super::value::Notation;
+use super::{lines, redis_conf, text};
 use std::fs::{self, File};
 use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use toml_edit::{DocumentMut, Item, Table, Value};
 
@@ -26,12 +28,19 @@ pub enum RewriteError {
 
 /// Puts the values of `rows` in `config` into `file`.
 pub fn rewrite(file: &Path, config: &Config, rows: &[&Setting]) -> Result<(), RewriteError> {
-    let text = fs::read_to_string(file)?;
-    let text = match Syntax::of(&file.to_string_lossy()) {
-        Syntax::Toml => toml(&text, config, rows)?,
-        Syntax::Redis => redis(&text, config, rows),
+    let old = text::read(file)?;
+    let ending = text::line_ending(&old);
+    let new = match Syntax::detect(&file.to_string_lossy(), &old) {
+        Syntax::Toml => {
+            let message = "the file is not UTF-8 text; save it as UTF-8";
+            let old = str::from_utf8(&old).map_err(|_| RewriteError::Unreadable(message.into()))?;
+            let new = toml(&old.replace(ending, "\n"), config, rows)?;
+            new.replace('\n', ending).into_bytes()
+        }
+        Syntax::Redis => redis(&old, config, rows).join(ending.as_bytes()),
     };
-    Ok(replace(file, text.as_bytes())?)
+    // A symbolic link must keep pointing to the file.
+    Ok(replace(&file.canonicalize()?, &new)?)
 }
 
 fn toml(text: &str, config: &Config, rows: &[&Setting]) -> Result<String, RewriteError> {
@@ -59,45 +68,49 @@ pub fn toml_value(row: &Setting, config: &Config) -> Value {
     let value = row.value(config);
     let text = value.text();
     match value.notation() {
+        _ if value.is_multiline() => text.lines().collect(),
         Notation::Quoted => Value::from(text),
         Notation::Bare => text.parse().expect("numbers and booleans are TOML"),
     }
 }
 
-/// Replaces the last line of each setting, drops its others, appends what was not there.
-fn redis(text: &str, config: &Config, rows: &[&Setting]) -> String {
-    let mut lines: Vec<Option<String>> = text.lines().map(|line| Some(line.to_string())).collect();
+/// Replaces the last line of each setting and drops its others. Appends the setting instead if it has no line,
+/// or if a later `include` could override it. The last line of the result is empty.
+fn redis(old: &[u8], config: &Config, rows: &[&Setting]) -> Vec<Vec<u8>> {
+    let mut lines = Vec::from_iter(text::lines(old).map(|line| (subject(line), line.to_vec())));
     for row in rows {
+        let path = row.path();
+        let last = lines.iter().rposition(|(name, _)| *name == path || name == "include");
+        let at = last.filter(|at| lines[*at].0 == path).unwrap_or(lines.len());
         // Some settings would be ignored under the name that Redis has for them.
         let is_read = super::redis::directive(&row.config_name()).is_some();
         let name = if is_read { row.config_name() } else { row.path() };
-        let new = format!("{name} {}", redis_value(row, config));
-        let of_row = |line: &Option<String>| line.as_deref().is_some_and(|line| sets(line, row));
-        let places: Vec<usize> = (0..lines.len()).filter(|place| of_row(&lines[*place])).collect();
-        for place in &places {
-            lines[*place] = None;
-        }
-        match places.last() {
-            Some(place) => lines[*place] = Some(new),
-            None => lines.push(Some(new)),
-        }
+        let value = redis_value(row, config);
+        let new = value.lines().map(|it| (String::new(), format!("{name} {it}").into_bytes()));
+        lines.splice(at..at, new);
+        lines.retain(|(name, _)| *name != path);
     }
-    lines.into_iter().flatten().map(|line| line + "\n").collect()
+    lines.into_iter().map(|(_, line)| line).chain([Vec::new()]).collect()
 }
 
-fn sets(line: &str, row: &Setting) -> bool {
-    let name = words(line).and_then(|words| words.into_iter().next());
-    let found = name.and_then(|name| super::redis::setting(&name));
-    found.is_some_and(|found| found.path() == row.path())
+/// The path of the setting on a line, or else the name of its directive.
+fn subject(line: &[u8]) -> String {
+    let name = redis_conf::split(line).into_iter().flatten().next().unwrap_or_default();
+    let name = String::from_utf8_lossy(&name).to_ascii_lowercase();
+    super::redis::setting(&name).map_or(name, Setting::path)
 }
 
 fn redis_value(row: &Setting, config: &Config) -> String {
-    let text = row.value(config).redis();
-    let plain = |c: char| c.is_ascii_graphic() && !"\"'\\".contains(c) || c == ' ';
-    if !text.is_empty() && !text.starts_with(' ') && text.chars().all(plain) {
-        return text;
+    let value = row.value(config);
+    // Redis has no word for some values, such as the log level `trace`.
+    let mut reread = config.clone();
+    let is_exact = row.assign(&mut reread, &value.redis()).is_ok() && reread == *config;
+    let text = if is_exact { value.redis() } else { value.text() };
+    match row.redis_name {
+        _ if value.is_multiline() => text,
+        Some("bind" | "client-output-buffer-limit") => text,
+        _ => lines::join(&[text]),
     }
-    format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n"))
 }
 
 fn replace(file: &Path, contents: &[u8]) -> io::Result<()> {
@@ -118,7 +131,8 @@ fn replace(file: &Path, contents: &[u8]) -> io::Result<()> {
 }
 
 fn write_durably(file: &Path, contents: &[u8], permissions: fs::Permissions) -> io::Result<()> {
-    let mut output = File::create(file)?;
+    let mut output =
+        File::options().write(true).create(true).truncate(true).mode(0o600).open(file)?;
     output.set_permissions(permissions)?;
     output.write_all(contents)?;
     output.sync_all()

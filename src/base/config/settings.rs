@@ -3,184 +3,18 @@
 //! The file, the environment, the command line, `CONFIG GET/SET/REWRITE`, `conf/talus.toml` and
 //! `talus config show` are all read off these rows. Adding a setting = adding a row.
 
+use super::lines::Lines;
 use super::portion::Portion;
+use super::row::settings;
 use super::save_points::SavePoints;
 use super::value::{
-    Bytes, Channels, ClientCertificates, EvictionPolicy, Level, Listen, LogFormat, Millis,
-    OutputLimits, Routing, Seconds, Value, Words,
+    Availability, Bytes, Channels, ClientCertificates, EvictionPolicy, Level, Listen, LogFormat,
+    Millis, OutputLimits, Routing, Seconds, Words,
 };
 use super::{Consistency, EventClasses};
 use std::fmt;
 
-/// One row of the table.
-#[derive(Clone, Copy)]
-pub struct Setting {
-    /// Table of the TOML file.
-    pub section: &'static str,
-    /// Key in that table.
-    pub key: &'static str,
-    /// What it is for, in sentences.
-    pub doc: &'static str,
-    /// The default as the file spells it.
-    pub default: &'static str,
-    /// What `CONFIG GET` calls it, if Redis has it.
-    pub redis_name: Option<&'static str>,
-    /// The option of `talus serve`, if it has one of its own.
-    pub flag: Option<Flag>,
-    /// Smallest and largest number.
-    pub bounds: Option<(u64, u64)>,
-    /// Its default is at most one part of so many of this process's memory.
-    pub memory_share: Option<u64>,
-    /// The same of the disk that holds the data.
-    pub disk_share: Option<u64>,
-    /// Whether it may change while the node runs.
-    pub is_live: bool,
-    /// Whether its value is never shown.
-    pub is_secret: bool,
-    get: fn(&Config) -> &dyn Value,
-    get_mut: fn(&mut Config) -> &mut dyn Value,
-}
-
-/// An option of the command line.
-#[derive(Clone, Copy)]
-pub struct Flag {
-    /// Without the dashes.
-    pub name: &'static str,
-    /// What help puts in the place of its value: what kind of thing it is.
-    pub value: &'static str,
-}
-
-impl Setting {
-    const fn redis(mut self, name: &'static str) -> Self {
-        self.redis_name = Some(name);
-        self
-    }
-
-    const fn flag(mut self, name: &'static str, value: &'static str) -> Self {
-        self.flag = Some(Flag { name, value });
-        self
-    }
-
-    const fn within(mut self, min: u64, max: u64) -> Self {
-        self.bounds = Some((min, max));
-        self
-    }
-
-    const fn share(mut self, parts: u64) -> Self {
-        self.memory_share = Some(parts);
-        self
-    }
-
-    const fn of_disk(mut self, parts: u64) -> Self {
-        self.disk_share = Some(parts);
-        self
-    }
-
-    const fn live(mut self) -> Self {
-        self.is_live = true;
-        self
-    }
-
-    const fn secret(mut self) -> Self {
-        self.is_secret = true;
-        self
-    }
-
-    /// `section.key`.
-    pub fn path(&self) -> String {
-        format!("{}.{}", self.section, self.key)
-    }
-
-    /// Name of the environment variable.
-    pub fn variable(&self) -> String {
-        format!("TALUS_{}__{}", self.section, self.key).to_ascii_uppercase()
-    }
-
-    /// What `CONFIG GET` calls it: Redis's name, or the path.
-    pub fn config_name(&self) -> String {
-        self.redis_name.map_or_else(|| self.path(), String::from)
-    }
-
-    /// Its value in `config`.
-    pub fn value<'a>(&self, config: &'a Config) -> &'a dyn Value {
-        (self.get)(config)
-    }
-
-    /// Its value for people: hidden if it is a secret.
-    pub fn shown(&self, config: &Config) -> String {
-        let text = self.value(config).text();
-        if self.is_secret && !text.is_empty() { "(hidden)".into() } else { text }
-    }
-
-    /// Reads `text` into `config`; on an error nothing has changed.
-    pub fn assign(&self, config: &mut Config, text: &str) -> Result<(), String> {
-        if let Ok(number) = text.parse::<i128>() {
-            self.check_bounds(number)?;
-        }
-        let before = self.value(config).text();
-        let value = (self.get_mut)(config);
-        value.assign(text)?;
-        let checked = value.number().map_or(Ok(()), |number| self.check_bounds(number.into()));
-        if checked.is_err() {
-            value.assign(&before).expect("a value reads what it printed");
-        }
-        checked
-    }
-
-    fn check_bounds(&self, number: i128) -> Result<(), String> {
-        match self.bounds {
-            Some((min, max)) if !(i128::from(min)..=i128::from(max)).contains(&number) => {
-                Err(format!("argument must be between {min} and {max} inclusive"))
-            }
-            _ => Ok(()),
-        }
-    }
-}
-
-macro_rules! settings {
-    ($($(#[doc = $about:literal])* $section:ident: $name:ident {
-        $($(#[doc = $doc:literal])* $key:ident: $kind:ty = $default:literal $(. $fact:ident ( $($arg:expr),* ))* ;)*
-    })*) => {
-        /// What a node runs with.
-        #[derive(Clone, PartialEq, Eq)]
-        pub struct Config { $($(#[doc = $about])* pub $section: $name),* }
-
-        $($(#[doc = $about])*
-        #[derive(Clone, Default, PartialEq, Eq)]
-        pub struct $name { $($(#[doc = $doc])* pub $key: $kind),* })*
-
-        impl Default for Config {
-            fn default() -> Self {
-                let mut config = Config { $($section: $name::default()),* };
-                for setting in SETTINGS {
-                    setting.assign(&mut config, setting.default).expect("a default is within bounds");
-                }
-                config
-            }
-        }
-
-        /// The sections and what they are about, in the order of the file.
-        pub const SECTIONS: &[(&str, &str)] =
-            &[$((stringify!($section), concat!($($about, "\n"),*))),*];
-
-        /// All settings, in the order of the file.
-        pub const SETTINGS: &[Setting] = &[$($(Setting {
-            section: stringify!($section),
-            key: stringify!($key),
-            doc: concat!($($doc, "\n"),*),
-            default: $default,
-            redis_name: None,
-            flag: None,
-            bounds: None,
-            memory_share: None,
-            disk_share: None,
-            is_live: false,
-            is_secret: false,
-            get: |config| &config.$section.$key,
-            get_mut: |config| &mut config.$section.$key,
-        }$(.$fact($($arg),*))*),*),*];
-    };
-}
+pub use super::row::{Flag, Setting};
 
 /// Without secrets.
 impl fmt::Debug for Config {
@@ -236,7 +70,11 @@ settings! {
         /// Read consistency level of a new connection: linearizable, lease, session, `bounded MILLISECONDS`
         /// or stale. All but the first trade guarantees for speed; see /docs/clients.html.
         read_consistency: Consistency = "linearizable" .live();
-        /// Number of databases for SELECT. Must be the same on all nodes.
+        /// Replicated settings that this node overwrites with its own values at startup: any of `users`,
+        /// `rename-command` and `databases`, separated by commas.
+        reseed: String = "";
+        /// Number of databases for SELECT. The cluster stores it: a larger value raises it at startup, and
+        /// lowering it again requires `reseed`.
         databases: u32 = "16" .redis("databases").within(1, 16384);
         /// Password of the default user on this node, unless ACL has set a cluster-wide password for that
         /// user. Empty means no password.
@@ -244,9 +82,17 @@ settings! {
         /// Reject non-loopback clients while no password is set. Also reject peers without TLS, unless they
         /// connect from this host or from a member's host.
         protected_mode: bool = "true" .redis("protected-mode").live();
+        /// Whether clients of this node may run DEBUG: yes, no, or local (only Redis clients on loopback).
+        debug_command: Availability = "yes" .redis("enable-debug-command");
         /// ACL file in Redis's format, for ACL LOAD and ACL SAVE; empty means none. Users are replicated, so
         /// the file is loaded at startup only if the cluster has never had users.
         acl_file: String = "" .redis("aclfile");
+        /// Initial ACL users, each written like a `user` directive of Redis: `["app on >secret ~* +@all"]`.
+        /// Users are replicated, so the list is applied only if the cluster has never had users.
+        users: Lines = "" .redis("user").secret();
+        /// Commands to rename or disable, each written like a `rename-command` directive of Redis:
+        /// `["CONFIG MYCONFIG", "FLUSHALL ''"]`. The names are replicated, so the list is applied only once.
+        renamed_commands: Lines = "" .redis("rename-command").secret();
         /// Default channel permissions of users created through this node: resetchannels (none) or
         /// allchannels.
         acl_channels: Channels = "resetchannels" .redis("acl-pubsub-default").live();
@@ -293,7 +139,7 @@ settings! {
         /// HTTP listen address: `auto` (loopback, client port plus 15000), `off`, or IP:PORT.
         listen: Listen = "auto" .flag("http", "IP:PORT");
         /// If set, /metrics and /v1 require this token as `Authorization: Bearer …`, or a user and password.
-        /// If empty, remote requests need a user and local requests need no credentials.
+        /// If empty, requests need a user, except for those that `admin.trust_local` allows.
         token: String = "" .secret();
         /// Allow administration without credentials from this host while `admin.token` is empty. Forwarded
         /// requests are never trusted. Disable it if a proxy, a sidecar or other users share the host.
@@ -301,7 +147,7 @@ settings! {
         /// Timeout for HTTP requests. A membership change waits for data to be copied and continues after its
         /// request times out.
         request_timeout_ms: Millis = "60000" .within(100, 3_600_000);
-        /// Maximum number of HTTP connections. Further connections wait to be accepted.
+        /// Maximum number of HTTP connections. At the limit, a new connection replaces the longest idle one.
         connections_max: u32 = "128" .within(1, 65535);
     }
     /// Raft consensus. Use the same values on all nodes.
@@ -386,6 +232,20 @@ settings! {
         key_file: String = "" .redis("tls-key-file").live();
         /// Trusted CA certificates for verifying clients and peers.
         ca_cert_file: String = "" .redis("tls-ca-cert-file").live();
+        /// Directory with more trusted CA certificates, under the names that `openssl rehash` gives them.
+        ca_cert_dir: String = "" .redis("tls-ca-cert-dir").live();
+        /// Protocol versions for Redis and HTTP clients: TLSv1.2, TLSv1.3, or empty for both. The Raft port
+        /// always uses TLS 1.3.
+        protocols: Words = "" .redis("tls-protocols").live();
+        /// TLS 1.2 ciphers, as an OpenSSL cipher list. Empty allows all supported ciphers: ECDHE with AES-GCM
+        /// or ChaCha20.
+        ciphers: String = "" .redis("tls-ciphers").live();
+        /// TLS 1.3 cipher suites for clients and peers, separated by colons; empty allows all supported suites.
+        ciphersuites: String = "" .redis("tls-ciphersuites").live();
+        /// Select the cipher by this node's order of preference instead of the client's.
+        prefer_server_ciphers: bool = "false" .redis("tls-prefer-server-ciphers").live();
+        /// Allow clients to resume TLS sessions.
+        session_caching: bool = "true" .redis("tls-session-caching").live();
         /// Whether Redis clients need a certificate: yes, optional or no.
         auth_clients: ClientCertificates = "yes" .redis("tls-auth-clients").live();
         /// Use mutual TLS between nodes. Any server certificate issued by the CA is accepted, regardless of

@@ -2,9 +2,10 @@
 //! a list of assignments with their lines, and every problem of the file, not only the first.
 
 use super::problem::{Problem, nearest};
-use super::redis;
 use super::settings::{SECTIONS, SETTINGS, Setting};
-use toml_edit::{Document, Item, Key, Table, Value};
+use super::{pika, redis_conf, text};
+use std::path::Path;
+use toml_edit::{Document, Item, Key, TableLike, Value};
 
 /// One setting as a source says it.
 pub struct Assignment {
@@ -27,6 +28,23 @@ pub struct Contents {
     pub warnings: Vec<String>,
 }
 
+impl Contents {
+    pub(super) fn refuse(&mut self, place: &str, message: impl Into<String>, help: Option<&str>) {
+        let (place, help) = (Some(place.into()), help.map(String::from));
+        self.problems.push(Problem { place, message: message.into(), help });
+    }
+
+    pub(super) fn warn(&mut self, place: &str, message: impl std::fmt::Display) {
+        self.warnings.push(format!("{place}: {message}"));
+    }
+
+    fn refusal(place: &str, message: impl Into<String>, help: Option<&str>) -> Self {
+        let mut contents = Self::default();
+        contents.refuse(place, message, help);
+        contents
+    }
+}
+
 /// How a file is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Syntax {
@@ -41,21 +59,62 @@ impl Syntax {
     pub fn of(name: &str) -> Syntax {
         if name.ends_with(".conf") { Syntax::Redis } else { Syntax::Toml }
     }
+
+    /// Decides by the first statement, or by the name if that is ambiguous.
+    pub(super) fn detect(name: &str, bytes: &[u8]) -> Syntax {
+        match text::statements(bytes).next() {
+            Some([b'[', ..]) => Syntax::Toml,
+            Some(line) if !line.contains(&b'=') && !name.ends_with(".toml") => Syntax::Redis,
+            _ => Syntax::of(name),
+        }
+    }
 }
 
-/// Reads `text`, the contents of the file `name`.
+/// Reads `text`, the contents of the file `name`. It opens no files, so `include` is an error.
 pub fn read(name: &str, text: &str) -> Contents {
-    let mut reader = Reader { name, text, contents: Contents::default() };
-    match Syntax::of(name) {
-        Syntax::Toml => reader.toml(),
-        Syntax::Redis => reader.redis(),
+    parse(name, &text::decode(text.as_bytes()), None, refuse_pika)
+}
+
+/// Handles a file in Pika's syntax, given its name and bytes.
+type OnPika = fn(&str, &[u8]) -> Contents;
+
+/// Reads `file` and the files that it includes.
+pub(super) fn read_file(file: &Path, on_pika: OnPika) -> Contents {
+    let name = file.display().to_string();
+    match text::read(file) {
+        Ok(bytes) => parse(&name, &bytes, Some(file), on_pika),
+        Err(error) => Contents::refusal(&name, error.to_string(), None),
     }
-    reader.contents
+}
+
+pub(super) fn refuse_pika(name: &str, _: &[u8]) -> Contents {
+    let help = format!("convert it: talus config convert {name} > talus.toml");
+    Contents::refusal(name, "this file has Pika's `name : value` syntax", Some(&help))
+}
+
+fn parse(name: &str, bytes: &[u8], file: Option<&Path>, on_pika: OnPika) -> Contents {
+    if bytes.iter().take(4).any(|byte| *byte == 0) {
+        let message = "the file is binary, or UTF-16 without a byte order mark";
+        return Contents::refusal(name, message, Some("save it as UTF-8 text"));
+    }
+    match Syntax::detect(name, bytes) {
+        Syntax::Redis if pika::is_pika(bytes) => on_pika(name, bytes),
+        Syntax::Redis => redis_conf::read(name, bytes, file),
+        Syntax::Toml => {
+            let text = &String::from_utf8_lossy(bytes).replace(text::line_ending(bytes), "\n");
+            let is_lossy = str::from_utf8(bytes).is_err();
+            let mut reader = Reader { name, text, is_lossy, contents: Contents::default() };
+            reader.toml();
+            reader.contents
+        }
+    }
 }
 
 struct Reader<'a> {
     name: &'a str,
     text: &'a str,
+    /// Whether `text` has replacements for invalid bytes, which are harmless in comments.
+    is_lossy: bool,
     contents: Contents,
 }
 
@@ -82,8 +141,8 @@ impl Reader<'_> {
         };
         for (name, item) in document.iter() {
             let key = document.key(name).expect("iterated names are keys");
-            match item {
-                Item::Table(table) if is_section(name) => self.section(name, table),
+            match item.as_table_like() {
+                Some(table) if is_section(name) => self.section(name, table),
                 _ => self.unknown_section(key, item),
             }
         }
@@ -106,12 +165,17 @@ impl Reader<'_> {
         self.problem(self.place_of(key), message, near.map(|near| format!("did you mean {near}?")));
     }
 
-    fn section(&mut self, section: &str, table: &Table) {
+    fn section(&mut self, section: &str, table: &dyn TableLike) {
         for (name, item) in table.iter() {
             let key = table.key(name).expect("iterated names are keys");
             let place = self.place_of(key);
             let row = SETTINGS.iter().find(|row| row.section == section && row.key == name);
-            match (row, item.as_value().and_then(scalar)) {
+            let separator = if row.is_some_and(Setting::is_multiline) { "\n" } else { " " };
+            match (row, item.as_value().and_then(|value| scalar(value, separator))) {
+                (Some(_), Some(text)) if self.is_lossy && text.contains('\u{fffd}') => {
+                    let message = format!("the value of '{section}.{name}' is not UTF-8 text");
+                    self.problem(place, message, Some("save the file as UTF-8".into()));
+                }
                 (Some(setting), Some(text)) => {
                     self.contents.assignments.push(Assignment { setting, text, place });
                 }
@@ -126,51 +190,21 @@ impl Reader<'_> {
             }
         }
     }
-
-    fn redis(&mut self) {
-        for (number, line) in self.text.lines().enumerate() {
-            let line = line.trim();
-            if line.is_empty() || line.starts_with('#') {
-                continue;
-            }
-            let place = self.place(number + 1);
-            match words(line) {
-                Some(words) if words.len() > 1 => self.directive(place, &words[0], &words[1..]),
-                Some(words) => {
-                    let name = words.first().map_or("", String::as_str);
-                    self.problem(place, format!("'{name}' has no value"), None);
-                }
-                None => self.problem(place, "unbalanced quotes".into(), None),
-            }
-        }
-    }
-
-    fn directive(&mut self, place: String, name: &str, values: &[String]) {
-        if let Some(setting) = redis::directive(name) {
-            let text = values.join(" ");
-            self.contents.assignments.push(Assignment { setting, text, place });
-        } else if redis::is_without_effect(name) {
-            self.contents.warnings.push(format!("{place}: '{name}' has no effect here"));
-        } else {
-            let problem = Problem::unknown(name);
-            self.problem(place, problem.message, problem.help);
-        }
-    }
 }
 
-fn is_section(name: &str) -> bool {
+pub(super) fn is_section(name: &str) -> bool {
     SECTIONS.iter().any(|(section, _)| *section == name)
 }
 
 /// A value as the text a setting reads; lists of words may be written as arrays.
-fn scalar(value: &Value) -> Option<String> {
+fn scalar(value: &Value, separator: &str) -> Option<String> {
     match value {
         Value::String(text) => Some(text.value().clone()),
         Value::Integer(number) => Some(number.value().to_string()),
         Value::Boolean(flag) => Some(flag.value().to_string()),
         Value::Array(items) => {
             let words: Option<Vec<&str>> = items.iter().map(Value::as_str).collect();
-            words.map(|words| words.join(" "))
+            words.map(|words| words.join(separator))
         }
         _ => None,
     }
@@ -183,45 +217,6 @@ fn line_at(text: &str, offset: usize) -> usize {
 /// Splits a line of Redis's syntax: blanks separate words; quotes, double ones with escapes,
 /// keep them together. Nothing if quotes are unbalanced.
 pub fn words(line: &str) -> Option<Vec<String>> {
-    let mut words = Vec::new();
-    let mut rest = line.trim_start();
-    while let Some(first) = rest.chars().next() {
-        let (word, after) = match first {
-            '"' | '\'' => quoted(&rest[1..], first)?,
-            _ => {
-                let end = rest.find(char::is_whitespace).unwrap_or(rest.len());
-                (rest[..end].to_string(), &rest[end..])
-            }
-        };
-        words.push(word);
-        rest = after.trim_start();
-    }
-    Some(words)
-}
-
-/// The text up to the closing `quote`, and what follows it.
-fn quoted(text: &str, quote: char) -> Option<(String, &str)> {
-    let mut word = String::new();
-    let mut chars = text.char_indices();
-    while let Some((at, c)) = chars.next() {
-        match c {
-            _ if c == quote => {
-                let after = &text[at + 1..];
-                return after
-                    .chars()
-                    .next()
-                    .is_none_or(char::is_whitespace)
-                    .then_some((word, after));
-            }
-            '\\' if quote == '"' => word.push(match chars.next()?.1 {
-                'n' => '\n',
-                'r' => '\r',
-                't' => '\t',
-                other => other,
-            }),
-            '\\' if text[at + 1..].starts_with('\'') => word.push(chars.next()?.1),
-            _ => word.push(c),
-        }
-    }
-    None
+    let words = resp::split_arguments(line.as_bytes())?;
+    Some(words.iter().map(|word| String::from_utf8_lossy(word).into_owned()).collect())
 }

@@ -141,9 +141,9 @@ fn a_redis_file_is_understood() {
     assert_eq!(loaded.warnings.len(), 2, "{:?}", loaded.warnings);
     let wrong = problems("redis.conf", "prot 1\nport\nbind \"x\n");
     let expected = [
+        ("redis.conf:3: unbalanced quotes", None),
         ("redis.conf:1: unknown setting 'prot'", Some("did you mean 'port'?")),
         ("redis.conf:2: 'port' has no value", None),
-        ("redis.conf:3: unbalanced quotes", None),
     ];
     assert_eq!(wrong, expected.map(|(line, help)| (line.to_string(), help.map(String::from))));
 }

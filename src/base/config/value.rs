@@ -20,6 +20,10 @@ pub trait Value {
     fn notation(&self) -> Notation {
         Notation::Quoted
     }
+    /// Whether each repeated directive or TOML array element adds a line to the value.
+    fn is_multiline(&self) -> bool {
+        false
+    }
 }
 
 /// How TOML writes a value.
@@ -318,6 +322,15 @@ choices! {
         Optional = "optional";
         /// They are not asked for one.
         Ignored = "no" | "false";
+    }
+    /// Which clients may run a command.
+    Availability {
+        /// All that ACL allows.
+        Enabled = "yes" | "true";
+        /// Only Redis clients that connect over loopback.
+        Local = "local";
+        /// None.
+        Disabled = "no" | "false";
     }
     /// How a line of the log looks.
     LogFormat {

@@ -8,14 +8,15 @@ use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 use super::nodes::HoldsKey;
-use crate::config::Config;
+use super::{Policy, explain};
 use crate::config::value::ClientCertificates;
+use crate::config::{Config, text};
 
 /// A shorter secret could be guessed from a proof of it.
 const SECRET_BYTES_MIN: usize = 16;
@@ -29,7 +30,8 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 pub(super) struct Sources {
     chain: Option<File>,
     key: Option<File>,
-    roots: Option<File>,
+    roots: Vec<File>,
+    policy: Result<Policy, String>,
     secrets: Option<File>,
     clients: ClientCertificates,
     trusts_certificates: bool,
@@ -40,7 +42,15 @@ impl Sources {
         Self {
             chain: File::read(&config.tls.cert_file),
             key: File::read(&config.tls.key_file),
-            roots: File::read(&config.tls.ca_cert_file),
+            roots: File::read(&config.tls.ca_cert_file)
+                .into_iter()
+                .chain(File::read_hashed(if config.uses_tls() {
+                    &config.tls.ca_cert_dir
+                } else {
+                    ""
+                }))
+                .collect(),
+            policy: Policy::of(config),
             secrets: File::read(&config.raft.secret_file),
             clients: config.tls.auth_clients,
             trusts_certificates: config.tls.cluster,
@@ -66,6 +76,21 @@ impl File {
         (!path.is_empty()).then(|| Self { path: path.to_owned(), contents: contents() })
     }
 
+    /// The files of a CA directory that OpenSSL would trust, which have names such as `5ed36f99.0`.
+    fn read_hashed(dir: &str) -> Vec<Self> {
+        if dir.is_empty() {
+            return Vec::new();
+        }
+        let pattern = format!("{}/{}.[0-9]", glob::Pattern::escape(dir), "[0-9a-f]".repeat(8));
+        let paths = glob::glob(&pattern).into_iter().flatten().flatten().filter(|it| it.exists());
+        let mut files = Vec::from_iter(paths.filter_map(|path| Self::read(path.to_str()?)));
+        if files.is_empty() {
+            let why = "tls.ca_cert_dir has no readable certificates; run `openssl rehash` on it";
+            files.push(Self { path: dir.into(), contents: Err(why.into()) });
+        }
+        files
+    }
+
     fn parse<T>(&self, parse: impl FnOnce(&[u8]) -> Result<T, String>) -> Result<T, String> {
         let contents = self.contents.as_deref().map_err(String::clone);
         contents.and_then(parse).map_err(|why| format!("{}: {why}", self.path))
@@ -82,6 +107,8 @@ pub(super) struct Keys {
     pub acceptor: Arc<ServerConfig>,
     /// The same for nodes that are connected to.
     pub dialer: Arc<ClientConfig>,
+    /// For connections to the client port of another server.
+    pub as_client: Arc<ClientConfig>,
     pub chain: Vec<CertificateDer<'static>>,
     pub secrets: Vec<hmac::Key>,
     /// Whether a certificate makes a node a member.
@@ -95,19 +122,22 @@ impl Keys {
             (Some(chain), Some(key)) => certified(chain, key)?,
             _ => made_up().map_err(|error| format!("cannot make a key: {error}"))?,
         };
-        let roots = sources.roots.as_ref().map(|file| file.parse(roots)).transpose()?;
-        let roots = Arc::new(roots.unwrap_or_else(RootCertStore::empty));
+        let policy = &sources.policy.clone()?;
+        let mut roots = RootCertStore::empty();
+        sources.roots.iter().try_for_each(|file| file.parse(|pem| add_roots(pem, &mut roots)))?;
+        let roots = Arc::new(roots);
         let secrets = sources.secrets.as_ref().map(|file| file.parse(secrets)).transpose()?;
         let chain = own.cert.clone();
         let own = Arc::new(SingleCertAndKey::from(own));
-        let for_clients = |verifier| Arc::new(server(rustls::ALL_VERSIONS, verifier, &own));
-        let mut acceptor = server(&[&TLS13], Arc::new(HoldsKey), &own);
+        let for_clients = |verifier| Arc::new(server(policy, &policy.versions, verifier, &own));
+        let mut acceptor = server(policy, &[&TLS13], Arc::new(HoldsKey), &own);
         acceptor.send_tls13_tickets = 0;
         Ok(Self {
             clients: verifier(sources.clients, &roots).map(for_clients),
             anybody: for_clients(WebPkiClientVerifier::no_client_auth()),
             acceptor: Arc::new(acceptor),
-            dialer: Arc::new(dialer(own)),
+            dialer: Arc::new(dialer(policy, &[&TLS13], &own)),
+            as_client: Arc::new(dialer(policy, &policy.versions, &own)),
             chain,
             secrets: secrets.unwrap_or_default(),
             trusts_certificates: sources.trusts_certificates,
@@ -132,24 +162,34 @@ pub fn provider() -> Arc<CryptoProvider> {
 }
 
 fn server(
+    policy: &Policy,
     versions: &[&'static rustls::SupportedProtocolVersion],
     verifier: Arc<dyn ClientCertVerifier>,
     own: &Arc<SingleCertAndKey>,
 ) -> ServerConfig {
-    ServerConfig::builder_with_provider(provider())
+    let mut config = ServerConfig::builder_with_provider(policy.provider())
         .with_protocol_versions(versions)
-        .expect("ring serves every version")
+        .expect("a policy has a suite for each version")
         .with_client_cert_verifier(verifier)
-        .with_cert_resolver(own.clone())
+        .with_cert_resolver(own.clone());
+    config.ignore_client_order = policy.prefer_server_ciphers;
+    if !policy.session_caching {
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+    }
+    config
 }
 
-fn dialer(own: Arc<SingleCertAndKey>) -> ClientConfig {
-    let mut config = ClientConfig::builder_with_provider(provider())
-        .with_protocol_versions(&[&TLS13])
-        .expect("ring serves every version")
+fn dialer(
+    policy: &Policy,
+    versions: &[&'static rustls::SupportedProtocolVersion],
+    own: &Arc<SingleCertAndKey>,
+) -> ClientConfig {
+    let mut config = ClientConfig::builder_with_provider(policy.provider())
+        .with_protocol_versions(versions)
+        .expect("a policy has a suite for each version")
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(HoldsKey))
-        .with_client_cert_resolver(own);
+        .with_client_cert_resolver(own.clone());
     config.resumption = Resumption::disabled();
     config
 }
@@ -168,9 +208,9 @@ fn verifier(
 }
 
 fn certified(chain: &File, key: &File) -> Result<CertifiedKey, String> {
-    let certificates = chain.parse(certificates)?;
+    let certificates = chain.parse(own_certificates)?;
     key.parse(|pem| {
-        let key = PrivateKeyDer::from_pem_slice(pem);
+        let key = PrivateKeyDer::from_pem_slice(&text::decode(pem));
         let key = key.map_err(|_| "no private key in PEM without a passphrase")?;
         let certified = CertifiedKey::from_der(certificates, key, &provider());
         certified.map_err(|error| format!("not the key of {} ({error})", chain.path))
@@ -189,17 +229,38 @@ fn made_up() -> Result<CertifiedKey, Box<dyn std::error::Error>> {
 /// # Errors
 /// When there is none, or one is cut short.
 pub fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
-    let all = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>();
+    let all = CertificateDer::pem_slice_iter(&text::decode(pem)).collect::<Result<Vec<_>, _>>();
     all.ok().filter(|all| !all.is_empty()).ok_or_else(|| "no complete PEM certificates".into())
 }
 
-fn roots(pem: &[u8]) -> Result<RootCertStore, String> {
-    let mut roots = RootCertStore::empty();
-    let added = certificates(pem)?.into_iter().try_for_each(|it| roots.add(it));
-    added.map(|()| roots).map_err(|error| error.to_string())
+/// Like [`certificates`], for a chain that this process presents.
+#[doc(hidden)]
+pub fn own_certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
+    let chain = certificates(pem)?;
+    ParsedCertificate::try_from(&chain[0]).map_err(|error| explain(&error))?;
+    Ok(chain)
 }
 
-fn secrets(text: &[u8]) -> Result<Vec<hmac::Key>, String> {
+fn add_roots(pem: &[u8], roots: &mut RootCertStore) -> Result<(), String> {
+    certificates(pem)?
+        .into_iter()
+        .try_for_each(|it| roots.add(it))
+        .map_err(|error| error.to_string())
+}
+
+fn secrets(bytes: &[u8]) -> Result<Vec<hmac::Key>, String> {
+    let decoded = text::decode(bytes);
+    if *decoded == *bytes {
+        return secret_lines(bytes);
+    }
+    // Earlier releases count a byte order mark as part of the secret, and must still be able to connect.
+    match (secret_lines(&decoded), secret_lines(bytes)) {
+        (Ok(decoded), Ok(raw)) => Ok([decoded, raw].concat()),
+        (decoded, raw) => decoded.or(raw),
+    }
+}
+
+fn secret_lines(text: &[u8]) -> Result<Vec<hmac::Key>, String> {
     let lines = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
     let lines: Vec<_> = lines.filter(|line| !line.is_empty()).collect();
     let is_short = lines.iter().any(|line| line.len() < SECRET_BYTES_MIN);

@@ -12,6 +12,7 @@ pub mod flaws;
 mod handshakes;
 mod keys;
 mod nodes;
+mod policy;
 #[cfg(test)]
 mod tests;
 
@@ -34,7 +35,8 @@ use keys::{Keys, Sources};
 
 pub use authority::{Authority, Holder, Issued};
 pub use handshakes::{Accepted, accept};
-pub use keys::{certificates, provider};
+pub use keys::{certificates, own_certificates, provider};
+pub(crate) use policy::Policy;
 
 /// How often the files are looked at.
 const RELOAD_PERIOD: Duration = Duration::from_secs(1);
@@ -95,6 +97,13 @@ impl Tls {
             // It fails only while the process ends.
             let _ = tokio::task::spawn_blocking(move || tls.reload()).await;
         }
+    }
+
+    /// Derives a 256-bit key for `purpose` from each cluster secret: none without a secret, two during rotation.
+    #[doc(hidden)]
+    pub fn derive_keys(&self, purpose: &str) -> Vec<ring::hmac::Tag> {
+        let keys = self.keys.load();
+        keys.secrets.iter().map(|secret| ring::hmac::sign(secret, purpose.as_bytes())).collect()
     }
 
     /// Whether this node's certificate has expired, or will within two weeks.
@@ -217,6 +226,11 @@ fn explain(error: &Error) -> String {
             }
             Certificate::InvalidPurpose | Certificate::InvalidPurposeContext { .. } => {
                 "certificate for another purpose"
+            }
+            // rustls passes this error of webpki on without a variant of its own.
+            Certificate::Other(why) if format!("{why:?}").contains("UnsupportedCertVersion") => {
+                "X.509 version 1 certificate; reissue it as version 3 with the same key: add \
+                 `-extfile <(echo subjectAltName=DNS:HOST)` to `openssl x509 -req`"
             }
             other => return format!("unusable certificate: {other}"),
         },

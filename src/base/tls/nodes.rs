@@ -24,7 +24,7 @@ use std::sync::Arc;
 use raft::Wire;
 use ring::hmac;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{ConnectionCommon, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
@@ -41,7 +41,7 @@ const EXPORTER_LABEL: &[u8] = b"EXPORTER-talus-node-1";
 const PROOF_BYTES: usize = ring::digest::SHA256_OUTPUT_LEN;
 
 pub(super) async fn dial(keys: &Keys, tcp: TcpStream) -> io::Result<client::TlsStream<TcpStream>> {
-    let mut stream = encrypt(keys, tcp).await?;
+    let mut stream = encrypt(&keys.dialer, tcp).await?;
     let meeting = Meeting::of(keys, stream.get_ref().1)?;
     meeting.prove(DIALER, &mut stream).await?;
     meeting.examine(ACCEPTOR, &mut stream).await?;
@@ -65,18 +65,18 @@ pub(super) async fn dial_as_client(
     keys: &Keys,
     tcp: TcpStream,
 ) -> io::Result<client::TlsStream<TcpStream>> {
-    let stream = encrypt(keys, tcp).await?;
+    let stream = encrypt(&keys.as_client, tcp).await?;
     Meeting::of(keys, stream.get_ref().1)?.judge_certificate().map_err(refusal)?;
     Ok(stream)
 }
 
 /// With somebody who is not known yet.
 pub(super) async fn encrypt(
-    keys: &Keys,
+    config: &Arc<rustls::ClientConfig>,
     tcp: TcpStream,
 ) -> io::Result<client::TlsStream<TcpStream>> {
     let name = ServerName::from(tcp.peer_addr()?.ip());
-    TlsConnector::from(Arc::clone(&keys.dialer)).connect(name, tcp).await.map_err(explained)
+    TlsConnector::from(Arc::clone(config)).connect(name, tcp).await.map_err(explained)
 }
 
 /// What is known after TLS's handshake.
@@ -171,11 +171,11 @@ macro_rules! signatures {
     () => {
         fn verify_tls12_signature(
             &self,
-            _: &[u8],
-            _: &CertificateDer<'_>,
-            _: &DigitallySignedStruct,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signature: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            Err(rustls::PeerIncompatible::Tls12NotOfferedOrEnabled.into())
+            verify_tls12_signature(message, certificate, signature, &algorithms())
         }
 
         fn verify_tls13_signature(

@@ -95,7 +95,7 @@ async fn somebody_between_two_nodes_cannot_pass_a_proof_on() {
     let ((near, from_dialer), (to_acceptor, far)) = (pair().await, pair().await);
     tokio::spawn(async move {
         let mut one = TlsAcceptor::from(stranger.acceptor.clone()).accept(from_dialer).await?;
-        let mut other = nodes::encrypt(&stranger, to_acceptor).await?;
+        let mut other = nodes::encrypt(&stranger.dialer, to_acceptor).await?;
         tokio::io::copy_bidirectional(&mut one, &mut other).await
     });
     let (dialled, accepted) = tokio::join!(nodes::dial(&member, near), nodes::accept(&member, far));
@@ -137,4 +137,17 @@ fn files_that_are_of_no_use_are_named() {
         let said = keys(files).err().unwrap_or_default();
         assert!(said.contains(why), "{said}");
     }
+}
+
+#[tokio::test]
+async fn byte_order_marks_are_not_part_of_secrets_or_certificates() {
+    let marked = |text: &str| format!("\u{feff}{text}").replace('\n', "\r\n");
+    let current = with_secret(&marked(OLD));
+    assert_eq!(meet(&current, &with_secret(OLD)).await, ["", ""]);
+    let mut released = with_secret(NEW);
+    released.secrets = vec![ring::hmac::Key::new(ring::hmac::HMAC_SHA256, marked(OLD).as_bytes())];
+    assert_eq!(meet(&current, &released).await, ["", ""]);
+    let own = Authority::generate().expect("a CA");
+    let (certificate, key) = (marked(&own.certificate), marked(&own.key));
+    assert_eq!(keys(&[("tls.cert_file", &certificate), ("tls.key_file", &key)]).err(), None);
 }

@@ -10,10 +10,28 @@ use storage::Header;
 use super::store::with_store;
 use crate::read::look::LOG_TIME;
 use crate::{Client, Server, read};
+use talus_base::config::value::Availability;
 use talus_commands::verbs::DebugVerb;
+
+const NOT_ALLOWED: &str = "ERR DEBUG command not allowed. Change enable-debug-command \
+                           (server.debug_command) in the configuration and restart the node.";
+
+fn is_allowed(server: &Server, client: &Client) -> bool {
+    match server.config.now().server.debug_command {
+        Availability::Enabled => true,
+        Availability::Disabled => false,
+        Availability::Local => {
+            // Commands sent over HTTP have no local port, and may have come through a proxy.
+            client.local_address().port() != 0 && client.address().ip().to_canonical().is_loopback()
+        }
+    }
+}
 
 /// DEBUG.
 pub async fn debug(server: &Server, client: &Client, verb: DebugVerb) -> Reply {
+    if !is_allowed(server, client) {
+        return Reply::Error(ReplyError::Raw(NOT_ALLOWED.into()));
+    }
     match verb {
         DebugVerb::Answer(reply) => reply,
         DebugVerb::Sleep { micros } => {
