@@ -6,7 +6,7 @@
 //! DATA/RESERVE        room for when the disk is full
 //! DATA/SEED/          data for the cluster that the first start founds: see `seed`
 //! DATA/life-N/        one membership in one cluster: IDENTITY, PEERS, MARKS, log/, shard-0/;
-//!                     SHARDS and shard-S.G/ once it has split: see `roster`
+//!                     SHARDS and shard-S.G/ once it has split: see `roster`; UPGRADED: see `format1`
 //! ```
 //! A node that joins another cluster (REPLICAOF) or leaves one with its data begins a new life in
 //! a directory of its own; switching is one atomic rename, so that a crash leaves one of the two.
@@ -18,6 +18,7 @@
 //!   and does not go on unless it is told that the original is gone. Moving the directory changes
 //!   neither; paths and devices change by themselves.
 
+pub(crate) mod format1;
 mod roster;
 mod seed;
 
@@ -28,6 +29,7 @@ use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 use raft::{ClusterId, NodeId, Starts, replace_file};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 pub use roster::{Birth, Listed, Roster};
@@ -144,7 +146,7 @@ impl DataDir {
     /// See [`DataError`]; nothing was changed then.
     pub fn open(path: &Path) -> Result<Self, DataError> {
         let io = |source| DataError::Io { path: path.into(), source };
-        std::fs::create_dir_all(path).map_err(io)?;
+        crate::private::create_dir(path).map_err(io)?;
         refuse_foreign(path)?;
         let lock = File::open(path).map_err(io)?;
         match lock.try_lock() {
@@ -166,7 +168,7 @@ impl DataDir {
     pub fn life(&self) -> Result<Option<Life>, DataError> {
         let Some(number) = self.current()? else { return Ok(None) };
         let dir = self.path.join(format!("life-{number}"));
-        let (mut identity, birth) = read_identity(&dir.join("IDENTITY"))?;
+        let (mut identity, birth): (Identity, Origin) = read_record(&dir.join("IDENTITY"), FORMAT)?;
         identity.marks = read_marks(dir.join("MARKS"))?;
         Ok(Some(Life { dir, number, identity, birth }))
     }
@@ -182,7 +184,7 @@ impl DataDir {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(io(error)),
             _ => {}
         }
-        std::fs::create_dir_all(&dir).map_err(io)?;
+        crate::private::create_dir(&dir).map_err(io)?;
         Ok(dir)
     }
 
@@ -194,6 +196,7 @@ impl DataDir {
         let old = self.current()?;
         let number = old.unwrap_or(0) + 1;
         let dir = self.path.join(format!("life-{number}"));
+        format1::carry_marker(&self.path, &dir)?;
         let birth = Origin::of(&dir)?;
         let life = Life { dir, number, identity, birth };
         life.save()?;
@@ -372,12 +375,12 @@ fn read_marks(path: PathBuf) -> Result<Marks, DataError> {
     }
 }
 
-fn read_identity(path: &Path) -> Result<(Identity, Origin), DataError> {
+fn read_record<T: DeserializeOwned>(path: &Path, format: u8) -> Result<T, DataError> {
     let record =
         std::fs::read(path).map_err(|source| DataError::Io { path: path.into(), source })?;
     let damaged = || DataError::Damaged(path.into());
     let (version, rest) = record.split_first().ok_or_else(damaged)?;
-    if *version != FORMAT {
+    if *version != format {
         return Err(DataError::Format { path: path.into(), version: *version });
     }
     let (crc, encoded) = rest.split_first_chunk::<4>().ok_or_else(damaged)?;

@@ -16,6 +16,8 @@ mod migration;
 #[doc(hidden)]
 pub mod shards;
 pub mod startup;
+#[doc(hidden)]
+pub mod upgrade;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -102,6 +104,7 @@ async fn serve(live: Live, original_is_gone: bool, book: Router) -> Result<(), F
     let sockets = Sockets::bind(&config)?;
     let data = DataDir::open(config.node.data_dir.as_ref()).map_err(data_failure)?;
     disk::release_reserve_if_needed(&config, false);
+    upgrade::run(&data, &live)?;
     background_io::start(live.clone());
     let mut telemetry = Metrics::new(talus_commands::names());
     telemetry.tracer = tracer;
@@ -174,17 +177,18 @@ fn start_tasks(server: &Arc<Server>) {
 
 async fn serve_clients(
     server: Arc<Server>,
-    first_users: FirstUsers,
+    mut first_users: FirstUsers,
     plain: Vec<TcpListener>,
     tls: Vec<TcpListener>,
 ) {
-    first_users.install(&server).await;
+    first_users.before_clients(&server).await;
     for listener in plain {
         tokio::spawn(talus_server::serve(Arc::clone(&server), listener));
     }
     for listener in tls {
         tokio::spawn(talus_server::serve_tls(Arc::clone(&server), listener));
     }
+    first_users.finish(&server).await;
 }
 
 async fn serve_http(
@@ -194,13 +198,13 @@ async fn serve_http(
     mut stopped: watch::Receiver<bool>,
 ) {
     let Some(listener) = listener else { return };
-    let limits = talus_admin::Limits::of(&server.config.config());
+    let options = talus_admin::Options::of(&server);
     let tls = server.config.now().tls.http.then(|| Arc::clone(&server.tls));
     let backend = Arc::new(backend::Backend::new(server));
     let stop = async move {
         let _ = stopped.wait_for(|stop| *stop).await;
     };
-    if let Err(error) = talus_admin::serve(listener, tls, backend, book, limits, stop).await {
+    if let Err(error) = talus_admin::serve(listener, tls, backend, book, options, stop).await {
         tracing::error!(%error, "the HTTP server has stopped");
     }
 }

@@ -442,7 +442,7 @@ fn check(found: Option<&[u8]>) -> Result<()> {
 }
 
 /// Options that write RocksDB's messages to our log instead of a file of its own.
-fn quiet() -> rocksdb::Options {
+pub(crate) fn quiet() -> rocksdb::Options {
     let mut options = rocksdb::Options::default();
     options.set_info_logger(InfoLogger::new_callback_logger(LogLevel::Warn, |level, message| {
         match level {

@@ -14,6 +14,10 @@
 mod broken;
 mod budget;
 mod client_sessions;
+#[doc(hidden)]
+pub mod flushes;
+#[doc(hidden)]
+pub mod format1;
 pub mod founding;
 mod home;
 pub mod level;
@@ -92,6 +96,7 @@ pub struct Keyspace {
     attempts: Vec<Attempt>,
     /// Their users, as far as those are restricted.
     callers: Vec<(Origin, Arc<Caller>)>,
+    flushes: Vec<flushes::ScriptFlush>,
     /// As the committed state has it, so that no entry has to look.
     has_backlog: bool,
     recorder: Recorder,
@@ -133,6 +138,7 @@ impl Keyspace {
             observer: None,
             attempts: Vec::new(),
             callers: Vec::new(),
+            flushes: Vec::new(),
             has_backlog,
             recorder: Recorder::default(),
             roster: None,
@@ -170,6 +176,7 @@ impl Keyspace {
         let mut outcomes = Vec::with_capacity(entries.len());
         self.attempts.clear();
         self.callers.clear();
+        self.flushes.clear();
         self.recorder = Recorder::default();
         txn.record_effects(self.has_backlog);
         let users_version = self.users.version;
@@ -194,6 +201,7 @@ impl Keyspace {
                 observer.users_changed(Arc::clone(&self.users));
             }
             self.callers.drain(..).for_each(|(origin, caller)| observer.called(origin, &caller));
+            self.flushes.iter().for_each(|flush| observer.script_flushed(flush));
             observer.applied(&store, touched, std::mem::take(&mut self.attempts));
         }
         Ok(Some(outcomes))
@@ -208,6 +216,9 @@ impl Keyspace {
     ) -> io::Result<(Outcome, f64)> {
         let Some(command) = &entry.command else { return Ok((Vec::new(), 0.0)) };
         let decoded = DECODER.with_borrow_mut(|it| it.decode(command)).map_err(io::Error::other)?;
+        if format1::proposed(txn, &decoded) {
+            return Ok((format1::apply(txn, &mut self.sessions, entry.index, &decoded)?, 1.0));
+        }
         level::rise(txn, decoded.level)?;
         txn.set_entry(entry.index, broken::log_time(&decoded), decoded.seed);
         let Entry { lacks_replicas, is_full, lacks_room, .. } = decoded;
@@ -285,7 +296,11 @@ impl Keyspace {
             txn.item(before + number as u64);
             txn.set_author(item.author);
             let first_change = txn.touched().changes().len();
+            let mark = flushes::Mark::of(txn.touched());
             let (reply, index) = self.apply_once(txn, item, may_stray, budget)?;
+            if let Some(flush) = mark.since(txn.touched(), batch, item, &self.users) {
+                self.flushes.push(flush);
+            }
             if item.requests.iter().any(|request| follow::is_step(&request.args)) {
                 self.heed_migration(txn)?;
             }

@@ -27,7 +27,7 @@ const ANSWER_BYTES_MAX: usize = 16 << 20;
 /// An answer that is this short always fits: to say that it does not would save nothing.
 const SHORT_ANSWER_BYTES: usize = 256;
 
-const SESSIONS: &[u8] = b"session/";
+pub(super) const SESSIONS: &[u8] = b"session/";
 const ANSWERS: &[u8] = b"answer/";
 
 /// What a batch is to its session.
@@ -115,6 +115,12 @@ impl Sessions {
         session.kept_from = session.kept_from.max(oldest + 1);
         txn.put_system(&answer_name(origin.node, origin.sequence), &kept(answers));
         txn.put_system(&session_name(origin.node), &session.encode());
+    }
+
+    /// Records that a batch was applied. A retry learns only that.
+    pub fn remember_without_replies(&mut self, txn: &mut Txn<'_>, origin: &Origin) {
+        self.remember(txn, origin, &[]);
+        txn.delete_system(&answer_name(origin.node, origin.sequence));
     }
 }
 

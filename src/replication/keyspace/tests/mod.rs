@@ -6,6 +6,7 @@
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 mod budgets;
+mod format1;
 mod level;
 mod log;
 mod replica;
