@@ -151,6 +151,14 @@ groups:
           summary: "The clock of {{ $labels.instance }} differs from the majority's by more than 1 second."
           mend: "Enable time synchronization: `timedatectl set-ntp true`."
 
+      - alert: TalusLogTimeAhead
+        expr: talus_log_time_ahead_seconds > 2
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Log time on {{ $labels.instance }} is ahead of the clocks, so keys with absolute expiry times expire early."
+          mend: "Correct the clocks. Then wait for them to catch up, or restore a backup into a new cluster."
+
       - alert: TalusCertificateExpires
         expr: talus_certificate_expiring == 1
         labels: {severity: warning}

@@ -1,13 +1,15 @@
 //! What time it is: for this node, and for the log.
 //!
 //! Log time is the largest time that any leader proposed, and a leader goes by the clocks of a majority. If those
-//! were wrong for a moment, it is left ahead of all clocks, and keys would live until they have caught up. So a node
+//! stayed wrong for long, it is left ahead of all clocks, and keys would live until they have caught up. So a node
 //! that is behind log time counts on from there by its monotonic clock, more slowly than time passes, so that the
 //! clocks catch up some day.
 //!
 //! Invariants
 //! * It is never before log time as this node has it, nor before the time of the majority.
 //! * Where clocks are right it is the wall clock.
+
+mod steady;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,13 +19,19 @@ use arc_swap::ArcSwap;
 use raft::{Clock, Consensus, StateMachine};
 use storage::Store;
 
+#[doc(hidden)]
+pub use steady::{is_jump_pending, steady_clock_ms};
+
 /// This node's monotonic clock: for waits and ages, never for anything replicated.
 pub fn now() -> Instant {
     Instant::now()
 }
 
 /// Milliseconds since the Unix epoch by this node's clock.
-#[expect(clippy::disallowed_methods, reason = "the one clock that proposes log time")]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the source of the steady clock, which proposes log time"
+)]
 pub fn wall_clock_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_millis() as u64)
 }

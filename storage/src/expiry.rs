@@ -52,6 +52,13 @@ impl Txn<'_> {
         Ok(limit - left)
     }
 
+    /// Lowers log time, for the first state of a new cluster only. Sweep first, or expired keys reappear. Reopen the
+    /// store before it is used, because sweeps do not revisit the times that they have passed.
+    #[doc(hidden)]
+    pub fn rewind_time(&mut self, to: Millis) {
+        self.state.root.log_time = self.now().min(to);
+    }
+
     /// Rows of the index that are due, oldest first.
     fn due(&self, limit: usize) -> Result<Vec<Vec<u8>>> {
         let from = index_key(self.core.expiry_floor.load(Ordering::Relaxed));

@@ -132,6 +132,12 @@ tests:
       - {eval_time: 11m, expr: *ClockWrong, exp_samples: [{value: 1}]}
   - interval: 1m
     input_series:
+      - {series: 'talus_log_time_ahead_seconds{job="talus", instance="a"}', values: 1x4 86400x20}
+    promql_expr_test:
+      - {eval_time: 4m, expr: &LogTimeAhead 'count(ALERTS{alertname="TalusLogTimeAhead", alertstate="firing"})'}
+      - {eval_time: 7m, expr: *LogTimeAhead, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
       - {series: 'talus_certificate_expiring{job="talus", instance="a"}', values: 0x4 1x20}
     promql_expr_test:
       - {eval_time: 3m, expr: &CertificateExpires 'count(ALERTS{alertname="TalusCertificateExpires", alertstate="firing"})'}

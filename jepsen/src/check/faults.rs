@@ -16,6 +16,9 @@ use crate::history::{Event, History, Value};
 /// The event that ends all faults.
 pub(super) const HEAL: &str = "heal";
 
+/// How long a node ignores a forward jump of its clock. The end of a clock fault can be such a jump.
+pub(super) const CLOCK_JUMP_WAIT: Duration = Duration::from_secs(30);
+
 /// A fault from its start to its end.
 pub(crate) struct Fault<'a> {
     pub(crate) name: &'a str,

@@ -132,7 +132,7 @@ fn holdings<'a>(history: &'a History, acquired: &'a Claims<'a>) -> Result<Holdin
 fn exclusive(history: &History, held: &[Holding<'_>], lease: Duration, case: &mut Case) {
     let clocks = faults::of(history);
     let clocks = clocks.iter().filter(|fault| fault.name == "clock");
-    let clocks = Times::of(clocks, CLOCKS_AGREED);
+    let clocks = Times::of(clocks, faults::CLOCK_JUMP_WAIT + CLOCKS_AGREED);
     let time = |index: usize| history.events[index].time;
     let certain = u64::try_from(lease.as_nanos() / 2).unwrap_or(u64::MAX);
     for (place, later) in held.iter().enumerate() {

@@ -98,7 +98,10 @@ impl Clocks {
             faults.iter().partition(|fault| fault.name == "clock");
         Self {
             wrong: Times::of(clocks.iter().copied(), Duration::ZERO),
-            unsettled: Times::of(clocks.into_iter(), availability::RECOVERY_MAX),
+            unsettled: Times::of(
+                clocks.into_iter(),
+                faults::CLOCK_JUMP_WAIT + availability::RECOVERY_MAX,
+            ),
             troubled: Times::of(others.into_iter(), availability::RECOVERY_MAX),
         }
     }

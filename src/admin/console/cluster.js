@@ -35,11 +35,13 @@ export function toneOf(state) {
 }
 
 /** How the cluster is, in one sentence. */
-export function sentence({ health, quorum, members }) {
+export function sentence({ health, quorum, members, warnings }) {
   if (quorum.reachable < quorum.needed)
     return `No quorum: ${quorum.reachable} of ${quorum.voters} voters reachable, ${quorum.needed} needed`;
   if (health === "no_quorum") return "No leader: election in progress";
   const healthy = members.filter((it) => it.state === "healthy").length;
+  if (healthy === members.length && warnings?.some((it) => it.startsWith("log time is ahead")))
+    return "Log time is ahead of the clocks";
   const all = members.length === 1 ? "The only node is" : `All ${members.length} nodes`;
   const some = health === "healthy" ? all : `${healthy} of ${plural(members.length, "node")}`;
   return `${some} healthy; can lose ${quorum.spare || "none"}`;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use raft::{Consensus, NodeId, Room, Status};
 
 use talus_admin::backend::Quorum;
-use talus_base::clock::{now, wall_clock_ms};
+use talus_base::clock::{is_jump_pending, now, wall_clock_ms};
 use talus_base::telemetry::history::{Event, EventKind as Kind, Topology};
 use talus_replication::keyspace::Keyspace;
 use talus_server::Server;
@@ -227,9 +227,13 @@ fn of_machine(consensus: &Consensus<Keyspace>) -> impl Iterator<Item = Trouble> 
     let node = consensus.node();
     let skew_ms = consensus.agreed_time_ms().abs_diff(wall_clock_ms());
     let clock = (skew_ms > SKEW_MS_MAX).then(|| Trouble {
-        what: format!(
-            "the clock of node {node} differs from the majority's, which determines key expiry"
-        ),
+        what: if is_jump_pending() {
+            format!("the clock of node {node} has jumped, which is ignored unless it persists")
+        } else {
+            format!(
+                "the clock of node {node} differs from the majority's, which determines key expiry"
+            )
+        },
         help: "synchronize it: timedatectl set-ntp true".into(),
     });
     let disk = (consensus.room() != Room::Enough).then(|| Trouble {

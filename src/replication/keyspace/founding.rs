@@ -11,7 +11,20 @@ use raft::sync_dir;
 use storage::{Store, Txn};
 
 use super::shard::{self, Common};
-use super::{Home, fault, sessions};
+use super::{Home, fault, level, sessions};
+
+/// Expired keys and fields that one transaction removes.
+const SWEEP_BATCH: usize = 10_000;
+
+/// Limits on the state with which a new cluster starts.
+#[doc(hidden)]
+#[derive(Clone, Copy, Default)]
+pub struct Bounds {
+    /// A lower feature level is raised to this one.
+    pub level_min: u32,
+    /// A later log time is reset to this one.
+    pub time_ms_max: Option<u64>,
+}
 
 /// Makes a copy of some or all `slots` of a store the first one of a home, with this record of what is applied. `common` is
 /// that of the system shard.
@@ -19,6 +32,19 @@ use super::{Home, fault, sessions};
 /// # Errors
 /// Those of the file system.
 pub fn copy(
+    store: &Store,
+    slots: Range<u16>,
+    home: &Home,
+    common: &Common,
+    record: Bytes,
+) -> io::Result<()> {
+    copy_within(Bounds::default(), store, slots, home, common, record)
+}
+
+/// Like [`copy`], and brings the copy within `bounds`.
+#[doc(hidden)]
+pub fn copy_within(
+    bounds: Bounds,
     store: &Store,
     slots: Range<u16>,
     home: &Home,
@@ -41,9 +67,30 @@ pub fn copy(
         sessions::forget_all(&mut txn)?;
         shard::replace_common(&mut txn, common)?;
     }
-    copy.commit(txn, record).map_err(fault)?;
+    level::rise(&mut txn, bounds.level_min)?;
+    copy.commit(txn, record.clone()).map_err(fault)?;
+    if let Some(time_ms) = bounds.time_ms_max.filter(|it| *it < copy.log_time()) {
+        reset_time(&copy, time_ms, &record)?;
+    }
     copy.close().map_err(fault)?;
     dir.parent().map_or(Ok(()), sync_dir)
+}
+
+/// Deletes what has expired, which would otherwise reappear, and then lowers log time.
+fn reset_time(store: &Store, time_ms: u64, record: &Bytes) -> io::Result<()> {
+    let (index, ahead_ms) = (raft::applied_index(record)?, store.log_time() - time_ms);
+    tracing::info!(ahead_ms, "resetting the log time of the restored data to this node's clock");
+    let _unthrottled = store.hurry();
+    while store.log_time() > time_ms {
+        let mut txn = store.begin();
+        txn.set_entry(index, 0, rand::random());
+        txn.steps().grant(u64::MAX);
+        if txn.sweep(SWEEP_BATCH).map_err(fault)? < SWEEP_BATCH {
+            txn.rewind_time(time_ms);
+        }
+        store.commit(txn, record.clone()).map_err(fault)?;
+    }
+    Ok(())
 }
 
 /// Consensus begins with a snapshot, and a parent takes none before it is settled. Its child is founded with it.
@@ -60,6 +107,36 @@ mod tests {
     use storage::{Options, Shared};
 
     use super::*;
+
+    #[test]
+    fn resetting_log_time_revives_nothing() {
+        let (dir, record) = (tempfile::tempdir().unwrap(), raft::detached_record(2));
+        let options = Options { background: false, ..Options::default() };
+        let home = |name| Home::new(dir.path().join(name), options.clone(), Shared::new(8 << 20));
+        let run = |txn: &mut Txn<'_>, line: &str| {
+            let request = Vec::from_iter(line.split(' ').map(|it| Bytes::from(it.to_owned())));
+            talus_commands::run(txn, &request).unwrap()
+        };
+        let old = home("old").open().unwrap();
+        let mut txn = old.begin();
+        txn.set_entry(1, 1000, 1);
+        for key in 0..=SWEEP_BATCH {
+            run(&mut txn, &format!("SET {key} v PXAT 5000"));
+        }
+        for line in ["SET kept v PXAT 9001", "HSET h a 1 b 2", "HPEXPIREAT h 9000 FIELDS 1 a"] {
+            run(&mut txn, line);
+        }
+        txn.set_entry(2, 9000, 1);
+        old.commit(txn, record.clone()).unwrap();
+
+        std::fs::create_dir(dir.path().join("new")).unwrap();
+        let bounds = Bounds { level_min: 3, time_ms_max: Some(2000) };
+        copy_within(bounds, &old, old.slots(), &home("new"), &Common::default(), record).unwrap();
+        let new = home("new").open().unwrap();
+        assert_eq!((new.log_time(), new.level(), new.stats().keys()), (2000, 3, 2));
+        assert_eq!(new.next_deadline().unwrap(), Some(9001));
+        assert_eq!(run(&mut new.begin(), "HDEL h a b"), resp::Reply::Integer(1));
+    }
 
     #[test]
     fn a_parent_that_was_copied_just_after_its_split_is_settled() {

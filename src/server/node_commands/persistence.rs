@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use resp::{Reply, ReplyError};
 
-use super::time::unix_seconds;
 use crate::{Server, export};
 use talus_commands::verbs::Shutdown;
 
@@ -33,7 +32,7 @@ impl Default for Saves {
             running: AtomicBool::new(false),
             failed: AtomicBool::new(false),
             count: AtomicU64::new(0),
-            last_unix_s: AtomicU64::new(unix_seconds()),
+            last_unix_s: AtomicU64::new(steady_seconds()),
             last_took_s: AtomicU64::new(u64::MAX),
             changes: AtomicU64::new(0),
         }
@@ -74,7 +73,7 @@ impl Saves {
         self.failed.store(failed, Ordering::Relaxed);
         self.last_took_s.store(took.as_secs(), Ordering::Relaxed);
         if !failed {
-            self.last_unix_s.store(unix_seconds(), Ordering::Relaxed);
+            self.last_unix_s.store(steady_seconds(), Ordering::Relaxed);
             self.count.fetch_add(1, Ordering::Relaxed);
         }
         self.running.store(false, Ordering::Release);
@@ -114,9 +113,9 @@ pub async fn save_at_points(server: Arc<Server>) {
     let mut tried = 0;
     loop {
         tokio::time::sleep(Duration::from_secs(1)).await;
-        let seconds = unix_seconds().saturating_sub(server.saves.last_unix_s().max(tried));
+        let seconds = steady_seconds().saturating_sub(server.saves.last_unix_s().max(tried));
         if server.config.now().raft.snapshot_points.is_reached(seconds, unsaved_changes(&server)) {
-            tried = unix_seconds();
+            tried = steady_seconds();
             background_save(&server);
         }
     }
@@ -200,6 +199,11 @@ async fn try_shut_down(server: &Arc<Server>, how: Shutdown) -> Result<(), ReplyE
         take_snapshot(server).await.or_else(|error| if how.force { Ok(()) } else { Err(error) })?;
     }
     server.control.shutdown().await
+}
+
+/// Unix time for save points, which a timestamp from the future would suspend.
+fn steady_seconds() -> u64 {
+    talus_base::clock::steady_clock_ms() / 1000
 }
 
 #[cfg(test)]

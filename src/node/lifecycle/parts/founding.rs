@@ -14,7 +14,9 @@ use storage::{SLOTS, Shared, Store};
 use super::{Parts, founder, store_options};
 use crate::membership::unattended;
 use talus_admin::failure::{Failure, data_failure};
+use talus_base::clock::steady_clock_ms;
 use talus_base::identity::{DataError, Life, Roster, Seed};
+use talus_replication::keyspace::founding::{Bounds, copy_within};
 use talus_replication::keyspace::shard::Common;
 use talus_replication::keyspace::{self, Home, level};
 
@@ -30,6 +32,7 @@ impl Parts {
         }
         let mut identity = founder(&config);
         let founder = self.prepare_founder(1).map_err(data_failure)?;
+        let founder = Founder { time_ms_max: Some(steady_clock_ms()), ..founder };
         let copied = tokio::task::spawn_blocking(move || {
             let store = founder.open(&seed)?;
             founder.copy(&store, |first| founder.open_shard(&seed, first))?;
@@ -47,7 +50,7 @@ impl Parts {
     pub(super) fn prepare_founder(&self, id: NodeId) -> Result<Founder, DataError> {
         let options = storage::Options { background: false, ..store_options(&self.live.config()) };
         let (node, shared) = (self.own_node(false), self.shared.clone());
-        Ok(Founder { dir: self.data.prepare()?, id, node, options, shared })
+        Ok(Founder { dir: self.data.prepare()?, id, node, options, shared, time_ms_max: None })
     }
 }
 
@@ -59,6 +62,8 @@ pub(super) struct Founder {
     node: Node,
     options: storage::Options,
     shared: Shared,
+    /// Only a seed has its log time reset. The clients of a running node never see it decrease.
+    time_ms_max: Option<u64>,
 }
 
 impl Founder {
@@ -71,25 +76,28 @@ impl Founder {
     ) -> io::Result<()> {
         let index = system.applied().as_ref().map_or(Ok(0), raft::applied_index)?;
         let common = Common::of(&system.view(0, 0), index).map_err(io::Error::other)?;
-        let copy = |store: &Store, slots: Range<u16>, dir: &Path| {
+        let copy = |store: &Store, slots: Range<u16>, dir: &Path, level_min| {
             let home = Home::new(dir.into(), self.options.clone(), self.shared.clone());
             let record = raft::founding_record(store.applied(), self.id, self.node.clone())?;
             std::fs::create_dir_all(dir)?;
-            keyspace::founding::copy(store, slots, &home, &common, record)
+            let bounds = Bounds { level_min, time_ms_max: self.time_ms_max };
+            copy_within(bounds, store, slots, &home, &common, record)
         };
-        copy(system, system.slots(), &self.dir.join("shard-0"))?;
+        // If the level rose during a backup, some shards are above the system shard, which must not admit older nodes.
+        let mut level = system.level();
         let (roster, mut next) = (Roster::open(&self.dir)?, system.slots().end);
         while next < SLOTS {
             let (store, slots) = shard_at(next)?;
             if slots.start != next || slots.is_empty() {
                 return Err(io::Error::other(format!("no shard begins at slot {next}")));
             }
+            level = level.max(store.level());
             roster.bear(ShardId::from_slot(next), self.id, 0, |dir| {
-                copy(&store, slots.clone(), dir)
+                copy(&store, slots.clone(), dir, level)
             })?;
             next = slots.end;
         }
-        Ok(())
+        copy(system, system.slots(), &self.dir.join("shard-0"), level)
     }
 
     fn open_shard(&self, seed: &Path, first: u16) -> io::Result<(Arc<Store>, Range<u16>)> {
