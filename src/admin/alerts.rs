@@ -11,6 +11,16 @@ use std::collections::BTreeSet;
 use std::fmt;
 use utoipa::ToSchema;
 
+/// The cluster warning for a log time that is ahead. Unlike other warnings, it makes the cluster degraded.
+#[doc(hidden)]
+pub const LOG_TIME_AHEAD: &str = "log time is ahead of the clocks (talus_log_time_ahead_seconds), so keys \
+    with absolute expiry times expire early; correct the clocks, then wait for them to catch up or \
+    restore a backup into a new cluster";
+
+pub(crate) fn is_log_time_ahead(warnings: &[String]) -> bool {
+    warnings.iter().any(|warning| warning == LOG_TIME_AHEAD)
+}
+
 /// Severity of a finding, which is also the exit code of `talus doctor`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
@@ -150,6 +160,10 @@ fn versions(view: &ClusterView) -> Finding {
     let mend = "for one node at a time: talus cluster drain MEMBER, then restart it with the newest \
          version";
     let finding = Finding::ok("versions", versions.join(", "));
+    if let Some(hold) = view.level_hold().filter(|_| versions.len() == 1) {
+        let why = format!("the cluster is at feature level {}, {hold}", view.level);
+        return finding.warn_if(true, &why, "when no rollback is needed: talus cluster finalize");
+    }
     finding.warn_if(
         versions.len() > 1,
         "new features are unavailable until all nodes are upgraded",
@@ -206,6 +220,28 @@ impl State {
 }
 
 impl ClusterView {
+    /// Names the members that support a higher feature level but hold the current one.
+    #[doc(hidden)]
+    pub fn level_hold(&self) -> Option<String> {
+        self.level_blockers(true).map(|nodes| format!("held by node.feature_level_max on {nodes}"))
+    }
+
+    /// Names the members that block a higher feature level because they are older or unreachable.
+    #[doc(hidden)]
+    pub fn level_delay(&self) -> Option<String> {
+        self.level_blockers(false).map(|nodes| format!("held up by {nodes}"))
+    }
+
+    fn level_blockers(&self, supports_more: bool) -> Option<String> {
+        let blockers = self.members.iter().filter(|it| self.level_held_up_by.contains(&it.id));
+        let blockers = blockers.filter(|it| (it.level > Some(self.level)) == supports_more);
+        match Vec::from_iter(blockers.map(|it| it.id.to_string())).as_slice() {
+            [] => None,
+            [id] => Some(format!("node {id}")),
+            ids => Some(format!("nodes {}", ids.join(", "))),
+        }
+    }
+
     /// How the cluster is, in one sentence.
     pub fn sentence(&self) -> String {
         let members = self.members.len();
@@ -216,6 +252,9 @@ impl ClusterView {
         match self.health {
             Health::Healthy => {
                 format!("healthy: {members} of {members} nodes, can lose {}", quorum.spare)
+            }
+            Health::Degraded if away + behind == 0 && is_log_time_ahead(&self.warnings) => {
+                format!("degraded: log time is ahead of the clocks, can lose {}", quorum.spare)
             }
             Health::Degraded if away + behind == 0 => {
                 let (short, spare) = (self.shards_short_of_voters, quorum.spare);

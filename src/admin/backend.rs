@@ -2,13 +2,13 @@
 //!
 //! HTTP, gRPC and the command line all speak these types, so that a verb means the same on each.
 
-use super::alerts::Finding;
+use super::alerts::{Finding, is_log_time_ahead};
 use super::backup::{BackupView, Interval};
 use super::commands::{Batch, Replies};
 use super::digest::DigestView;
 use super::migration;
 use super::preflight::Preflight;
-use super::refusal::Refusal;
+use super::refusal::{Code, Refusal};
 use super::shards::{Reshard, ShardsView};
 use super::stats::{Event, Stats};
 use futures::future::BoxFuture;
@@ -66,6 +66,11 @@ pub trait AdminBackend: Send + Sync + 'static {
     fn changes(&self, reader: Reader, watch: Watch) -> Answer<'_, Page>;
     /// Runs Redis's commands for somebody at an address.
     fn commands(&self, from: SocketAddr, reader: Reader, batch: Batch) -> Answer<'_, Vec<Replies>>;
+    /// The renamed and disabled commands.
+    #[doc(hidden)]
+    fn renames(&self) -> talus_commands::acl::Renames {
+        Default::default()
+    }
     /// All metrics in the text format of Prometheus.
     fn metrics(&self) -> String;
     /// The numbers of all members; with the names of keys if the reader may list them all.
@@ -82,6 +87,12 @@ pub trait AdminBackend: Send + Sync + 'static {
     fn migration(&self) -> Answer<'_, migration::Status>;
     /// Begins or ends one.
     fn migrate(&self, order: migration::Order) -> Answer<'_, Done>;
+    /// Raises the feature level to that of the members' version, even if they hold it.
+    fn finalize(&self) -> Answer<'_, Done> {
+        Box::pin(async {
+            Err(Refusal::new(Code::Conflict, "this backend cannot finalize upgrades"))
+        })
+    }
 }
 
 /// Who asks for data. What they may see is for the backend to say.
@@ -277,8 +288,8 @@ pub struct Done {
 pub enum Health {
     /// Every member is reachable and up to date.
     Healthy,
-    /// The cluster is available, but a member is unreachable, lagging or drained, or a shard has too few
-    /// voters.
+    /// The cluster is available, but a member is unreachable, lagging or drained, a shard has too few
+    /// voters, or log time is ahead of the clocks.
     Degraded,
     /// The cluster is unavailable: too few voters are reachable, or no leader is elected yet.
     NoQuorum,
@@ -428,7 +439,8 @@ pub struct ClusterView {
     pub committed: u64,
     /// The active feature level. Features of higher levels are refused.
     pub level: u32,
-    /// Members that block an upgrade to a feature level that other members support.
+    /// Members that block a higher feature level: they run an older version, are unreachable, or hold the level with
+    /// `node.feature_level_max`.
     pub level_held_up_by: Vec<u64>,
     /// The quorum.
     pub quorum: Quorum,
@@ -536,7 +548,10 @@ fn health(quorum: &Quorum, facts: &ClusterFacts) -> Health {
     let healthy = |member: &MemberView| member.state == State::Healthy;
     if facts.leader.is_none() || !quorum.holds() {
         Health::NoQuorum
-    } else if facts.members.iter().all(healthy) && facts.shards_short_of_voters == 0 {
+    } else if facts.members.iter().all(healthy)
+        && facts.shards_short_of_voters == 0
+        && !is_log_time_ahead(&facts.warnings)
+    {
         Health::Healthy
     } else {
         Health::Degraded

@@ -50,6 +50,7 @@ pub fn guarded() -> Router<Arc<dyn AdminBackend>> {
         .route("/v1/leader/transfer", post(transfer))
         .route("/v1/preflight", post(preflight))
         .route("/v1/snapshot", post(snapshot))
+        .route("/v1/finalize", post(finalize))
         .route("/v1/digest", get(digest))
         .route("/v1/verify", post(verify))
         .route("/v1/recover", post(recover))
@@ -104,6 +105,7 @@ pub fn guarded_for_readers() -> Router<Arc<dyn AdminBackend>> {
         transfer,
         preflight,
         snapshot,
+        finalize,
         digest,
         verify,
         recover,
@@ -361,6 +363,17 @@ async fn preflight(State(backend): Backend, action: Input<Action>) -> Output<Pre
 #[utoipa::path(post, path = "/v1/snapshot", responses((status = 200, body = Done)))]
 async fn snapshot(State(backend): Backend) -> Output<Done> {
     Ok(Json(backend.snapshot().await?))
+}
+
+/// Finalizes an upgrade by raising the feature level, even if members hold it. This is irreversible.
+#[utoipa::path(post, path = "/v1/finalize", responses(
+    (status = 200, body = Done),
+    (status = 409, body = Refusal),
+    (status = 503, body = Refusal),
+    (status = 504, body = Refusal),
+))]
+async fn finalize(State(backend): Backend) -> Output<Done> {
+    Ok(Json(backend.finalize().await?))
 }
 
 /// Returns every replica's digest at one log index.

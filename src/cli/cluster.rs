@@ -17,7 +17,7 @@ use talus_admin::backend::{ClusterView, Done, Health};
 use talus_admin::digest::{DigestView, ReplicaDigest, ShardDigests};
 use talus_admin::failure::Failure;
 use talus_admin::shards::ShardsView;
-use talus_base::config::Config;
+use talus_base::config::Sources;
 use talus_migrate::Endpoint;
 use ureq::http::Method;
 
@@ -96,6 +96,9 @@ enum Verb {
     Shards,
     #[command(flatten)]
     Reshard(Reshard),
+    /// Finalize an upgrade: raise the feature level that node.feature_level_max holds. Afterward, the previous
+    /// version cannot run
+    Finalize,
     /// Take a Raft snapshot on the node at --url
     Snapshot,
     /// Compare the digests of all replicas at one log index; exits with 1 if they differ
@@ -128,6 +131,7 @@ impl Cluster {
                 let body = Some(json!({ "unsafe": is_confirmed }));
                 self.act(&client, (Method::POST, "/v1/recover".into(), body))
             }
+            Verb::Finalize => self.act(&client, (Method::POST, "/v1/finalize".into(), None)),
             Verb::Snapshot => self.act(&client, (Method::POST, "/v1/snapshot".into(), None)),
             Verb::Change(change) => self.change(&client, change),
         }
@@ -224,9 +228,9 @@ impl Cluster {
     }
 }
 
-/// Where a node with the default settings serves HTTP.
+/// Where a node with the default settings serves HTTP, which depends on the release that created `./data`.
 fn own_url() -> String {
-    let address = Config::default().http_address();
+    let address = Sources::default().load().unwrap_or_default().config.http_address();
     address.map_or_else(String::new, |address| format!("http://{address}"))
 }
 

@@ -112,13 +112,9 @@ fn summary(view: &ClusterView) -> String {
 }
 
 fn level(view: &ClusterView) -> String {
-    let members: Vec<String> = view.level_held_up_by.iter().map(ToString::to_string).collect();
-    let text = format!("feature level {}", view.level);
-    match members.as_slice() {
-        [] => text,
-        [member] => format!("{text}, held up by node {member}"),
-        members => format!("{text}, held up by nodes {}", members.join(", ")),
-    }
+    let level = format!("feature level {}", view.level);
+    let parts = [Some(level), view.level_delay(), view.level_hold()];
+    parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
 
 fn next(view: &ClusterView) -> Option<String> {

@@ -86,6 +86,8 @@ const ROWS: &[Row] = rows! { node:
     Gauge uptime_seconds = node.server.started.elapsed().as_secs_f64();
     /// Feature level of the log
     Gauge feature_level = u64::from(node.replica.level());
+    /// Feature level of the local replica of a shard
+    Gauge shard_feature_level["shard"] = node.by_shard(|it| it.replica.level().into());
     /// Highest feature level that this version supports
     Gauge feature_level_known = u64::from(feature_level());
     /// 1 if the node is ready for clients, as reported by /health/ready
@@ -96,6 +98,8 @@ const ROWS: &[Row] = rows! { node:
     Gauge diverged = node.replica.marked().marks.diverged.is_some();
     /// Offset of this node's clock from the majority's; positive if ahead
     Gauge clock_skew_seconds = seconds(node.replica.consensus.agreed_time_ms(), wall_clock_ms());
+    /// How far log time is ahead of the majority's clocks, in the local replica where it leads most
+    Gauge log_time_ahead_seconds = seconds(0, node.server.log_time_ahead_ms());
     /// 1 if the node's certificate has expired or expires within two weeks
     Gauge certificate_expiring = node.server.tls.expires_soon();
 
@@ -352,6 +356,17 @@ impl Reading for Vec<Series> {
 fn build() -> Series {
     use std::env::consts::{ARCH, OS};
     Series::new([&env!("CARGO_PKG_VERSION"), &REDIS_VERSION, &OS, &ARCH], 1.0)
+}
+
+impl Server {
+    /// The largest lead of a local replica's log time over the clocks of the majority.
+    #[doc(hidden)]
+    pub fn log_time_ahead_ms(&self) -> u64 {
+        let shards = self.shards.load();
+        let latest = shards.replicas().iter().map(|it| it.packer.now_ms()).max();
+        // The clock is read last, so that a delay cannot look like a lead.
+        latest.unwrap_or(0).saturating_sub(shards.system.consensus.agreed_time_ms())
+    }
 }
 
 fn identity(Replica { identity, .. }: &Replica) -> Series {

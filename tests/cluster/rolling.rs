@@ -10,7 +10,9 @@ use resp::Reply;
 use resp::client::Client;
 use talus::commands::FEATURE_LEVEL;
 
-use crate::processes::{Cluster, Node, PATIENCE};
+use super::finalize::{assert_stays_at, await_level, await_output};
+use super::shards::{QUARTERS, await_steady};
+use crate::processes::{Cluster, Node, PATIENCE, until};
 
 /// Clients that each write a key and read it back, again and again.
 struct Clients {
@@ -23,10 +25,10 @@ impl Clients {
     /// One at each node.
     fn start(cluster: &Cluster) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
-        let start = |at| {
+        let start = |at: usize| {
             let mut client = Retrying { addresses: cluster.addresses(), at, open: None };
             let (stop, rounds) = (Arc::clone(&stop), Arc::new(AtomicU64::new(0)));
-            let (key, counted) = (format!("client:{at}"), Arc::clone(&rounds));
+            let (key, counted) = (format!("{{{}}}:client", QUARTERS[at]), Arc::clone(&rounds));
             let work = move || {
                 while !stop.load(Relaxed) {
                     let value = counted.load(Relaxed).to_string();
@@ -84,10 +86,18 @@ impl Retrying {
     }
 }
 
-fn restart_as(cluster: &mut Cluster, node: usize, program: &Path, clients: &Clients) {
+fn restart_as(
+    cluster: &mut Cluster,
+    node: usize,
+    program: &Path,
+    args: &[&str],
+    clients: &Clients,
+) {
     assert_eq!(cluster.nodes[node].stop(), Some(0));
     cluster.nodes[node].run_as(program.into());
-    cluster.nodes[node].restart();
+    let dir = cluster.nodes[node].dir().to_owned();
+    let restarted = cluster.nodes.remove(node).move_to(dir, args);
+    cluster.nodes.insert(node, restarted);
     cluster.wait_for("readiness", |c| c.nodes.iter().all(Node::is_ready));
     cluster.await_health();
     clients.await_progress(cluster);
@@ -109,7 +119,7 @@ fn a_rolling_restart_fails_no_operation() {
             if is_drained {
                 cluster.nodes[node].expect(&["drain", &address], 0, &[]);
             }
-            restart_as(&mut cluster, node, &this_version(), &clients);
+            restart_as(&mut cluster, node, &this_version(), &[], &clients);
         }
     }
     clients.stop();
@@ -118,37 +128,117 @@ fn a_rolling_restart_fails_no_operation() {
 
 #[test]
 #[ignore = "needs another build in TALUS_PREVIOUS: make upgrade"]
-fn a_rolling_upgrade_and_the_way_back_fail_no_operation() {
-    let previous =
-        PathBuf::from(std::env::var_os("TALUS_PREVIOUS").expect("TALUS_PREVIOUS is set"));
-    let mut cluster = Cluster::start_as(&previous, 3);
-    let (clients, this) = (Clients::start(&cluster), this_version());
-    let level = |cluster: &Cluster| cluster.nodes[0].number("feature_level");
-    let first_level = level(&cluster);
-    let roll = |cluster: &mut Cluster, nodes: &[usize], program: &Path| {
-        for node in nodes {
-            restart_as(cluster, *node, program, &clients);
-            // Either version leads the other, and is led by it.
-            for leader in &cluster.nodes {
-                leader.expect(&["transfer", &leader.address()], 0, &[]);
-                clients.await_progress(cluster);
-                let (_, text) = cluster.nodes[*node].cli(&["digest"]);
-                assert!(text.contains(" equal at log index"), "{text}");
-            }
-        }
-    };
-    roll(&mut cluster, &[0, 1], &this);
-    assert_new_verbs_degrade(&cluster);
-    roll(&mut cluster, &[1, 0], &previous);
-    assert_eq!(level(&cluster), first_level);
-    roll(&mut cluster, &[0, 1, 2], &this);
-    cluster.wait_for("the level", |c| level(c) == u64::from(FEATURE_LEVEL));
-    // Once the level has risen there is no way back.
-    if level(&cluster) == first_level {
-        roll(&mut cluster, &[0, 1, 2], &previous);
+fn an_upgrade_is_held_rolled_back_and_finalized() {
+    hold_roll_back_and_finalize(1);
+}
+
+#[test]
+#[ignore = "needs another build in TALUS_PREVIOUS: make upgrade"]
+fn a_sharded_upgrade_is_held_rolled_back_and_finalized() {
+    hold_roll_back_and_finalize(4);
+}
+
+#[test]
+#[ignore = "needs another build in TALUS_PREVIOUS: make upgrade"]
+fn an_upgrade_without_a_hold_finalizes_itself() {
+    for shards in [1, 4] {
+        let (mut cluster, clients, level) = start_previous(shards);
+        roll(&mut cluster, &[0, 1], &this_version(), &[], &clients);
+        assert_stays_at(&cluster, level);
+        roll(&mut cluster, &[2], &this_version(), &[], &clients);
+        await_level(&cluster, FEATURE_LEVEL);
+        clients.stop();
+        assert_data_is_intact(&cluster);
     }
-    clients.stop();
+}
+
+fn previous_version() -> PathBuf {
+    std::env::var_os("TALUS_PREVIOUS").expect("TALUS_PREVIOUS is set").into()
+}
+
+/// Three nodes of the previous version, their clients and their feature level.
+fn start_previous(shards: usize) -> (Cluster, Clients, u32) {
+    let cluster = Cluster::start_as(&previous_version(), 3);
+    assert_eq!(cluster.nodes[0].say("MSET a 1 b 2 c 3 d 4"), "OK");
+    if shards > 1 {
+        cluster.nodes[0].expect(&["split", "--shards", &shards.to_string()], 0, &[]);
+        await_steady(&cluster, shards);
+    }
+    let (clients, level) = (Clients::start(&cluster), cluster.nodes[0].number("feature_level"));
+    (cluster, clients, level as u32)
+}
+
+fn assert_data_is_intact(cluster: &Cluster) {
+    cluster.nodes.iter().for_each(|node| assert_eq!(node.say("MGET a b c d"), "1 2 3 4"));
     cluster.assert_equal_digests();
+}
+
+fn roll(cluster: &mut Cluster, nodes: &[usize], program: &Path, args: &[&str], clients: &Clients) {
+    for node in nodes {
+        restart_as(cluster, *node, program, args, clients);
+        // Either version leads the other, and is led by it.
+        for leader in &cluster.nodes {
+            until("a transfer", || leader.cli(&["transfer", &leader.address()]).0 == 0);
+            clients.await_progress(cluster);
+            cluster.assert_equal_digests();
+        }
+    }
+}
+
+fn hold_roll_back_and_finalize(shards: usize) {
+    let (mut cluster, clients, level) = start_previous(shards);
+    let (previous, this) = (previous_version(), this_version());
+    let file = cluster.dir().join("hold.toml");
+    std::fs::write(&file, format!("[node]\nfeature_level_max = {level}\n")).unwrap();
+    let hold = ["--config", file.to_str().unwrap()];
+
+    roll(&mut cluster, &[0, 1], &this, &hold, &clients);
+    assert_new_verbs_degrade(&cluster);
+    if level < FEATURE_LEVEL {
+        await_output(&cluster.nodes[0], &["finalize"], "runs an older version");
+    }
+    roll(&mut cluster, &[2], &this, &hold, &clients);
+    assert_stays_at(&cluster, level);
+    assert_previous_version_joins(&mut cluster);
+    roll(&mut cluster, &[2, 1, 0], &previous, &[], &clients);
+    assert_data_is_intact(&cluster);
+
+    roll(&mut cluster, &[0, 1, 2], &this, &hold, &clients);
+    assert_stays_at(&cluster, level);
+    await_output(&cluster.nodes[0], &["finalize"], "is finalized");
+    await_level(&cluster, FEATURE_LEVEL);
+    clients.await_progress(&cluster);
+    clients.stop();
+    assert_data_is_intact(&cluster);
+    if level < FEATURE_LEVEL {
+        let mut late = previous_read_replica(&cluster, "late");
+        late.spawn();
+        until("the old version to exit", || late.has_ended());
+        assert!(late.log().contains("needs a newer talus"), "{}", late.log());
+    }
+}
+
+fn previous_read_replica(cluster: &Cluster, name: &str) -> Node {
+    let args = ["--replica", "--join", &cluster.nodes[0].address()];
+    let mut node = Node::new(cluster.dir().join(name), &args);
+    node.run_as(previous_version());
+    node
+}
+
+/// A read replica receives every shard, so the previous version has to read what this one wrote.
+fn assert_previous_version_joins(cluster: &mut Cluster) {
+    let mut node = previous_read_replica(cluster, "joined");
+    node.restart();
+    until("readiness", || node.is_ready());
+    let address = node.address();
+    cluster.nodes.push(node);
+    let is_steady = |it: &Cluster| it.nodes[0].get("/v1/shards")["is_steady"] == true;
+    cluster.wait_for("its replicas", is_steady);
+    cluster.await_health();
+    assert_data_is_intact(cluster);
+    cluster.nodes[0].expect(&["remove", &address], 0, &[]);
+    cluster.nodes.pop();
+    cluster.wait_for("its replicas to go", is_steady);
 }
 
 /// The last node is older, and leads at first. It does what it is asked, or says that it cannot.

@@ -19,6 +19,7 @@ use super::orders::{self, Order};
 use super::service::ask_digest;
 use super::{data, guests, stats};
 use crate::backup;
+use crate::maintenance::level::{self, Support};
 use crate::maintenance::verify;
 use crate::membership::{changes, recovery};
 use crate::shards::operator;
@@ -62,6 +63,10 @@ pub(crate) struct Report {
     pub(crate) requires_password: Option<bool>,
     /// The highest feature level that its version knows.
     pub(crate) level: u32,
+    /// Its `node.feature_level_max`.
+    pub(crate) level_max: u32,
+    /// How far its log time is ahead of the clocks.
+    pub(crate) log_time_ahead_ms: u64,
     /// Why it serves nobody.
     pub(crate) barred: Option<String>,
     /// What it must not forget.
@@ -103,6 +108,8 @@ pub(crate) async fn report(server: &Arc<Server>, replica: &Arc<Replica>, digest_
         warnings: crate::maintenance::events::warnings(&replica.consensus),
         requires_password: Some(server.requires_password()),
         level: feature_level(),
+        level_max: server.config.now().node.feature_level_max,
+        log_time_ahead_ms: server.log_time_ahead_ms(),
         barred: replica.barred().map(|barred| barred.why(&format!("node {}", status.node))),
         marks: replica.marked().marks,
         unheard: crate::maintenance::events::unheard(&replica.consensus, &status).collect(),
@@ -114,6 +121,7 @@ pub(crate) async fn report(server: &Arc<Server>, replica: &Arc<Replica>, digest_
         ..Report::default()
     };
     report.warnings.extend(super::gate::warnings(server, status.node));
+    report.warnings.extend(server.setting_differences(status.node));
     report.warnings.extend(operator::warning(&server.shards.load()));
     report.warnings.extend(server.backups.warnings(
         status.node,
@@ -178,7 +186,7 @@ fn not_admitted(error: &ReplyError) -> Refusal {
         }
         _ => Refusal::new(Code::NoLeader, format!("cannot check the user's permissions: {error}"))
             .help(
-                "without a quorum, use admin.token or send the request from the node's own machine",
+                "without a quorum, use admin.token, or a local request if admin.trust_local is on",
             ),
     }
 }
@@ -201,7 +209,18 @@ impl AdminBackend for Backend {
     fn cluster(&self) -> Answer<'_, ClusterView> {
         Box::pin(async move {
             stay(&self.server.replica.load())?;
-            Ok(facts(&self.server).await.into())
+            let (facts, support) = survey(&self.server).await;
+            let level_held_up_by = level::blockers(facts.level, &support);
+            Ok(ClusterView { level_held_up_by, ..facts.into() })
+        })
+    }
+
+    fn finalize(&self) -> Answer<'_, Done> {
+        Box::pin(async move {
+            let done = orders::ask_leader(&self.server, Order::Finalize).await?;
+            // Lets the caller use the new level on this node. The upgrade is final even if this fails.
+            let _ = self.server.replica.load_full().consensus.read_index().await;
+            Ok(done)
         })
     }
 
@@ -285,6 +304,10 @@ impl AdminBackend for Backend {
         Box::pin(guests::run(&self.server, from, reader, batch))
     }
 
+    fn renames(&self) -> talus_commands::acl::Renames {
+        self.server.renames()
+    }
+
     fn metrics(&self) -> String {
         self.server.metrics()
     }
@@ -319,11 +342,11 @@ impl AdminBackend for Backend {
     }
 
     fn migration(&self) -> Answer<'_, talus_migrate::Status> {
-        Box::pin(crate::migration::status(self.server.replica.load_full()))
+        Box::pin(crate::migration::status(&self.server))
     }
 
     fn migrate(&self, order: talus_admin::migration::Order) -> Answer<'_, Done> {
-        Box::pin(crate::migration::carry_out(self.server.replica.load_full(), order))
+        Box::pin(crate::migration::carry_out(&self.server, order))
     }
 }
 
@@ -341,6 +364,11 @@ const TOO_FEW_COPIES: &str = "some shards have fewer voters than shards.voters, 
 
 /// Asks every member how it is.
 pub(crate) async fn facts(server: &Arc<Server>) -> ClusterFacts {
+    survey(server).await.0
+}
+
+/// The facts, and the feature levels that each member supports and accepts.
+async fn survey(server: &Arc<Server>) -> (ClusterFacts, Vec<(NodeId, Support)>) {
     let replica = server.replica.load_full();
     let status = replica.consensus.status();
     let asked = status.members.iter().map(|(id, node)| ask(server, &replica, *id, node));
@@ -358,7 +386,8 @@ pub(crate) async fn facts(server: &Arc<Server>) -> ClusterFacts {
     let shards_short_of_voters = operator::short_of_voters(server);
     warnings.extend(open_members(&members));
     warnings.extend((shards_short_of_voters > 0).then(|| TOO_FEW_COPIES.into()));
-    ClusterFacts {
+    let support = reports.iter().map(|(id, it)| (*id, Support::of(it.report.as_ref().ok())));
+    let facts = ClusterFacts {
         cluster,
         recovered_from,
         name: replica.identity.cluster_name.clone(),
@@ -372,7 +401,8 @@ pub(crate) async fn facts(server: &Arc<Server>) -> ClusterFacts {
         shards_short_of_voters,
         warnings,
         members,
-    }
+    };
+    (facts, support.collect())
 }
 
 pub(crate) fn voter_sets(status: &Status) -> Vec<Vec<NodeId>> {
@@ -385,6 +415,9 @@ fn all_voter_sets(server: &Server, status: &Status) -> Vec<Vec<NodeId>> {
         BTreeSet::from_iter(server.shards.load().map().rows.values().map(|row| row.voting_nodes()));
     voter_sets(status).into_iter().chain(of_shards.into_iter().map(Vec::from_iter)).collect()
 }
+
+/// Clock skew and small clock corrections explain a lead of up to this much.
+const LOG_TIME_AHEAD_MS_MAX: u64 = 2000;
 
 /// What the members say that somebody should look at.
 fn warnings<'a>(reports: impl Iterator<Item = &'a Report> + Clone, status: &Status) -> Vec<String> {
@@ -400,7 +433,9 @@ fn warnings<'a>(reports: impl Iterator<Item = &'a Report> + Clone, status: &Stat
         let barred = it.barred.iter().map(|why| format!("{why}; its log says what to do"));
         Vec::from_iter(barred.chain(it.warnings.clone()))
     };
-    reports.flat_map(of_member).chain(doubles).collect()
+    let is_ahead = reports.clone().any(|it| it.log_time_ahead_ms > LOG_TIME_AHEAD_MS_MAX);
+    let log_time = is_ahead.then(|| alerts::LOG_TIME_AHEAD.to_owned());
+    reports.flat_map(of_member).chain(doubles).chain(log_time).collect()
 }
 
 fn commit_p99_us(server: &Server) -> Option<u64> {

@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{backend, guests, service, stats};
 use crate::backup;
-use crate::maintenance::verify;
+use crate::maintenance::{level, verify};
 use crate::membership::changes;
 use talus_admin::backup::Interval;
 use talus_admin::{Action, Code, Refusal};
@@ -74,6 +74,8 @@ pub(crate) enum Order {
     Commands { visit: guests::Visit },
     /// Say the settings.
     Settings,
+    /// To the leader: raise the feature level, even if members hold it.
+    Finalize,
 }
 
 impl Order {
@@ -87,7 +89,7 @@ impl Order {
             Self::WritePart { .. } | Self::VerifyPart { .. } => backup::parts::PART_MAX.as_secs(),
             Self::ScheduleBackups { .. } => 45,
             Self::Preflight { .. } | Self::Condemn { .. } => 30,
-            Self::Rejoin { .. } => 45,
+            Self::Rejoin { .. } | Self::Finalize => 45,
             Self::Verify { .. } | Self::Compare { .. } => verify::DIGEST_MAX.as_secs(),
         })
     }
@@ -214,6 +216,7 @@ fn carry_out(server: &Arc<Server>, order: Order) -> BoxFuture<'_, Result<Value, 
             }
             Order::Commands { visit } => return Ok(guests::run_here(server, visit).await?.into()),
             Order::Settings => return Ok(json!(server.config.show())),
+            Order::Finalize => return Ok(json!(level::finalize(server).await?)),
             Order::Condemn { place } => {
                 take_out(server, &replica, |marks| marks.diverged = Some(place)).await?;
             }

@@ -26,7 +26,7 @@ use crate::shards::Host;
 pub(crate) use settings::{Packers, store_options};
 use settings::{on_stage, raft_options, router_limits, wal_options};
 use talus_admin::failure::Failure;
-use talus_base::clock::wall_clock_ms;
+use talus_base::clock::steady_clock_ms;
 use talus_base::config::{Config, Live};
 use talus_base::identity::{DataDir, Identity, Life, Marks, Roster};
 use talus_base::members::Caller;
@@ -90,7 +90,7 @@ impl Parts {
         let peers = tls.peers(runtime.handle().clone());
         let threads = Threads::new(Handle::current(), runtime.handle().clone());
         let shared = Shared::new(live.data_bytes() as usize)
-            .with_usage_of(live.config().storage.usage_keys as usize, wall_clock_ms());
+            .with_usage_of(live.config().storage.usage_keys as usize, steady_clock_ms());
         Ok(Self {
             pause: Arc::default(),
             host: Default::default(),
@@ -209,7 +209,7 @@ impl Parts {
         );
         let (wal, keyspace, roster) = parts.await?;
         // Before it can vote.
-        life.count_start(wal.id(), wall_clock_ms() * 1000).map_err(|e| e.to_string())?;
+        life.count_start(wal.id(), steady_clock_ms() * 1000).map_err(|e| e.to_string())?;
         let (peers, starts) = (life.peers_file(), life.identity.starts.clone());
         let speakers = Speakers::open(&peers, starts);
         let speakers = speakers.map_err(|error| format!("{}: {error}", peers.display()))?;
@@ -224,7 +224,7 @@ impl Parts {
             shard: ShardId::SYSTEM,
             node: life.identity.node,
             addresses: self.own_node(false),
-            clock: Arc::new(wall_clock_ms),
+            clock: Arc::new(steady_clock_ms),
             speakers,
             dir: life.shard_dir(),
             machine: keyspace.observed_by(self.observers.clone()),
@@ -314,7 +314,7 @@ impl Parts {
         }
         let members = BTreeMap::from([(1, self.own_node(false))]);
         match consensus.initialize(members).await {
-            Ok(()) => crate::maintenance::level::found(consensus).await,
+            Ok(()) => crate::maintenance::level::found(consensus, &self.live).await,
             Err(raft::OpenError::Founded) => {}
             Err(error) => return Err(error.to_string()),
         }

@@ -2,7 +2,7 @@
 //!
 //! It is a part of the replicated state, so that an entry means the same to every version that runs
 //! in a cluster. It rises by an entry of its own, which the leader proposes once every member has
-//! told that it knows the new rules (`src/node/level.rs`). Should one go back to an older version
+//! told that it knows the new rules (`src/node/maintenance/level.rs`). Should one go back to an older version
 //! after that, it stops here.
 
 use std::io;
