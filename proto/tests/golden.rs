@@ -333,7 +333,8 @@ fn shards() {
     check("node.ScriptRead", read.clone());
     let (changes, attempts, reads) = (vec![change], vec![attempt], vec![read]);
     let (emptied, publications) = (vec![9], vec![node::Publication::default()]);
-    check("node.Changed", node::Changed { changes, emptied, publications, attempts, reads });
+    let changed = node::Changed { changes, emptied, publications, attempts, reads, index: 0 };
+    check("node.Changed", changed);
 }
 
 #[test]

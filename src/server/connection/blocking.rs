@@ -98,7 +98,8 @@ impl Connection {
         let _ = timeout(TURN_MAX, server.observers.waiters.served(&keys_of(&attempt))).await;
         let ended = loop {
             let has_asked = async { sleeper.place.has_asked() };
-            let (mut replies, ()) = futures::join!(server.write(&attempt), has_asked);
+            let written = server.write_for(&self.client, &attempt);
+            let (mut replies, ()) = futures::join!(written, has_asked);
             server.recheck_writes(&self.client, &attempt, &mut replies).await;
             let reply = self.client.position.note(replies.swap_remove(0));
             if reply.is_error() {

@@ -27,6 +27,7 @@ use self::pace::Pace;
 use self::socket::Socket;
 use self::wire::Wire;
 use super::{Client, Server, monitor, no_room, now};
+use crate::audit::Pending;
 use crate::export::redis_replicas;
 use crate::session::{Ending, Plan, Query, Session, bytes_of};
 use crate::{node_commands, read};
@@ -210,10 +211,8 @@ impl Connection {
     /// Carries out what was read, and writes the replies.
     async fn answer(&mut self) -> io::Result<()> {
         self.wire.finish_push().await?;
-        if self.client.tracking.is_on() {
-            // Who gets a reply has heard of what this node had applied before the request.
-            self.wire.take_pushes(self.session.protocol()).await?;
-        }
+        // Who gets a reply has heard of what this node had applied before the request.
+        self.take_invalidations(self.session.protocol()).await?;
         self.decoder.set_limits(self.server.config.resp_limits());
         self.turn().await?;
         self.wire.push().await?;
@@ -280,6 +279,7 @@ impl Connection {
         }
         let mut plan = self.plan(request).await?;
         self.decoder.set_authenticated(self.session.is_authenticated());
+        self.session.publish_watches();
         let mut finished = self.session.take_finished();
         let mut begun = finished.as_ref().map(|finished| finished.begun.unwrap_or_else(now));
         if let Some(begun) = begun.as_mut().filter(|_| !matches!(self.run, Run::Empty)) {
@@ -304,9 +304,10 @@ impl Connection {
         if self.server.observers.monitors.has_any() {
             monitor::show(&self.server, &self.client, self.session.db(), &plan, finished.as_ref());
         }
+        let audited = self.audit_plan(finished.as_ref(), &plan);
         let finished = finished.zip(begun.map(|at| self.wire.begun_at(at)));
         let ends_opting = self.ends_opting(&plan);
-        self.carry_out(plan).await?;
+        self.carry_out(plan, audited).await?;
         if ends_opting {
             self.flush().await?;
             self.client.tracking.end_opting();
@@ -341,7 +342,7 @@ impl Connection {
             self.flush().await?;
             return Ok(self.session.refuse(no_room()));
         }
-        Ok(match talus_commands::find(&request) {
+        Ok(match self.find_command(&request) {
             // The user may become another one here, and all requests of a run must have the same.
             Ok(command)
                 if command.needs_no_auth() || !self.server.access().is_current(&self.client) =>
@@ -354,7 +355,7 @@ impl Connection {
         })
     }
 
-    async fn carry_out(&mut self, plan: Plan) -> io::Result<()> {
+    async fn carry_out(&mut self, plan: Plan, audited: Option<Box<Pending>>) -> io::Result<()> {
         let writes = self.server.pause.holds(true) && self.server.pauses_as_write(&plan);
         if self.server.pause.holds(writes) {
             self.flush().await?;
@@ -367,6 +368,7 @@ impl Connection {
                 self.flush().await?;
                 self.sample_queries(std::slice::from_ref(&query));
                 Box::pin(self.block(query, wait)).await?;
+                self.take_invalidations(self.session.protocol()).await?;
             }
             Plan::Reply(reply) => {
                 self.flush().await?;
@@ -406,7 +408,9 @@ impl Connection {
             Plan::Admin(verb) => {
                 self.flush().await?;
                 let reply = Box::pin(self.ask_node(verb)).await?;
+                Pending::finish(audited, &reply);
                 self.reply_at_length(reply).await?;
+                self.take_invalidations(self.session.protocol()).await?;
             }
         }
         Ok(())
@@ -426,14 +430,20 @@ impl Connection {
     }
 
     async fn join_writes(&mut self, command: &'static Command, item: Item) -> io::Result<()> {
-        if !matches!(&self.run, Run::Writes(writes) if !self.would_overtake(writes, command, &item))
+        let runs_alone = self.invalidates_first(command);
+        if runs_alone
+            || !matches!(&self.run, Run::Writes(writes) if !self.would_overtake(writes, command, &item))
         {
             self.flush().await?;
             self.run = Run::Writes(Writes::new(self.requests_ahead()));
         }
         let Run::Writes(writes) = &mut self.run else { return Ok(()) };
         writes.push(command, item);
-        if writes.is_full(self.pace.words_max()) { self.flush().await } else { Ok(()) }
+        if runs_alone || writes.is_full(self.pace.words_max()) {
+            self.flush().await
+        } else {
+            Ok(())
+        }
     }
 
     /// Whether a write might take what those before it have brought for a client that waits.
@@ -466,22 +476,37 @@ impl Connection {
     /// Carries out the requests gathered so far and encodes their replies.
     async fn flush_as(&mut self, protocol: Protocol) -> io::Result<()> {
         match std::mem::replace(&mut self.run, Run::Empty) {
-            Run::Empty => Ok(()),
-            Run::Writes(writes) => {
-                self.write_run(writes, protocol).await;
-                Ok(())
-            }
-            Run::Reads(reads) => self.read_run(&reads.queries, protocol).await,
+            Run::Empty => return Ok(()),
+            Run::Writes(writes) => self.write_run(writes, protocol).await?,
+            Run::Reads(reads) => self.read_run(&reads.queries, protocol).await?,
         }
+        self.take_invalidations(protocol).await
     }
 
-    async fn write_run(&mut self, writes: Writes, protocol: Protocol) {
+    /// Appends a tracking client's queued pushes to its replies, so that both go out in one socket write.
+    async fn take_invalidations(&mut self, protocol: Protocol) -> io::Result<()> {
+        if self.client.tracking.is_on() && self.client.mailbox.has_some() {
+            Box::pin(self.wire.take_pushes(protocol)).await?;
+        }
+        Ok(())
+    }
+
+    /// Whether the client's invalidation precedes the reply to a command. Redis does this for flushes only.
+    fn invalidates_first(&self, command: &Command) -> bool {
+        self.client.tracking.is_on() && matches!(command.name, "flushall" | "flushdb")
+    }
+
+    async fn write_run(&mut self, writes: Writes, protocol: Protocol) -> io::Result<()> {
         let begun = now();
         let replies = self.write(&writes.items).await;
         let took = begun.elapsed();
         self.server.telemetry.write.total.record(took);
         self.pace.note(writes.words, took);
+        self.audit_writes(&writes.commands, &writes.items, &replies);
         let each = took / replies.len().max(1) as u32;
+        if matches!(writes.commands[..], [command] if self.invalidates_first(command)) {
+            self.take_invalidations(protocol).await?;
+        }
         for (reply, command) in replies.into_iter().zip(&writes.commands) {
             let reply = self.client.position.show(self.client.position.note(reply));
             self.wire.reply(&reply, protocol);
@@ -492,6 +517,7 @@ impl Connection {
         let words = |item: &'_ Item| item.requests.first().map(|request| request.args.clone());
         let commands = writes.commands.iter().copied();
         self.account_run(commands, each, |at| writes.items.get(at).and_then(words));
+        Ok(())
     }
 
     /// Hands writes over to the log, and waits for their replies, which the client's position is yet to note.
@@ -499,7 +525,8 @@ impl Connection {
         let shards = self.server.shards.load_full();
         self.sample_items(items);
         let mut span = self.server.telemetry.tracer.as_ref().and_then(|it| trace_writes(it, items));
-        let mut replies = shards.write(items, span.as_ref().map(|it| &it.own)).await;
+        let mut replies =
+            shards.write_for(&self.client, items, span.as_ref().map(|it| &it.own)).await;
         self.server.recheck_writes(&self.client, items, &mut replies).await;
         if self.server.observers.waiters.has_any() {
             Box::pin(self.yield_to_waiters(&shards, items)).await;
@@ -523,6 +550,7 @@ impl Connection {
         match read::versions(&self.server, self.session.db(), &keys).await {
             Ok(versions) => {
                 keys.into_iter().zip(versions).for_each(|(k, v)| self.session.watch(k, v));
+                self.session.publish_watches();
                 Reply::OK
             }
             Err(error) => Reply::Error(error),

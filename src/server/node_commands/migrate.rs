@@ -73,7 +73,7 @@ pub async fn migrate(
     }
     if !migration.copies && !deletions.is_empty() {
         server.pause.wait(true).await;
-        let replies = server.write(&deletions).await.into_iter();
+        let replies = server.write_for(client, &deletions).await.into_iter();
         replies.map(|reply| client.position.note(reply)).try_for_each(check_deleted)?;
     }
     outcome.map(|()| Reply::OK)

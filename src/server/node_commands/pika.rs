@@ -99,7 +99,7 @@ async fn delete_matching(
     server.pause.wait(true).await;
     let args = [Bytes::from("DEL")].into_iter().chain(keys).collect();
     let item = Item { db, user, requests: vec![Request { args }], ..Item::default() };
-    Ok(client.position.note(server.write(&[item]).await.swap_remove(0)))
+    Ok(client.position.note(server.write_for(client, &[item]).await.swap_remove(0)))
 }
 
 fn matching(view: &View<'_>, pattern: &[u8], count: usize) -> storage::Result<Vec<Bytes>> {

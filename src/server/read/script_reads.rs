@@ -52,7 +52,7 @@ pub async fn call(server: &Server, client: &Client, query: &Query) -> Result<Rep
     let (user, author) = (user.revision, query.author);
     let requests = vec![Request { args: query.request.clone() }];
     let items = [Item { db: query.db, requests, user, author, ..Item::default() }];
-    let mut replies = server.write(&items).await;
+    let mut replies = server.write_for(client, &items).await;
     server.recheck_writes(client, &items, &mut replies).await;
     Ok(client.position.note(replies.swap_remove(0)))
 }

@@ -19,8 +19,9 @@ use proto::log::v1::{Item, Request};
 use resp::{Reply, ReplyError};
 use storage::{SLOTS, slot_of};
 
-use super::{Groups, Leg, Reader, Route, Shards, remote};
-use crate::read;
+use super::tracked::may_be_applied;
+use super::{Groups, Leg, Reader, Route, Scope, Shards, remote};
+use crate::{Client, read};
 use talus_base::telemetry::traces::Parent;
 use talus_commands::{Merge, Reach};
 use talus_replication::keyspace::{placement, users};
@@ -31,6 +32,8 @@ use talus_replication::router::Awaited;
 pub enum Way<'a> {
     /// By the log, perhaps as a part of a trace.
     Log(Option<&'a Parent>),
+    /// The same for a tracking client; see [`super::tracked`].
+    Tracked(&'a Client, Option<&'a Parent>),
     /// From a state that is new enough for a level.
     Read(Reader<'a>),
 }
@@ -39,6 +42,18 @@ impl Shards {
     /// Has the logs carry out writes. They are handed over when this is first polled, if one shard takes them.
     pub async fn write(&self, items: &[Item], trace: Option<&Parent>) -> Vec<Reply> {
         self.dispatch(Way::Log(trace), items).await
+    }
+
+    /// The same for a client. If it tracks keys, the invalidations for these writes are queued before this returns.
+    pub(crate) async fn write_for(
+        &self,
+        client: &Client,
+        items: &[Item],
+        trace: Option<&Parent>,
+    ) -> Vec<Reply> {
+        let way =
+            if client.tracking.is_on() { Way::Tracked(client, trace) } else { Way::Log(trace) };
+        self.dispatch(way, items).await
     }
 
     /// The same for a request of the server itself.
@@ -103,7 +118,7 @@ impl Shards {
     async fn scatter(&self, way: Way<'_>, groups: &Groups<'_>, items: &[Item]) -> Vec<Reply> {
         let answers = match way {
             Way::Log(trace) => self.submit(groups, items, trace).await,
-            Way::Read(_) => {
+            Way::Tracked(..) | Way::Read(_) => {
                 let part = |places: &[usize]| Vec::from_iter(places.iter().map(|at| &items[*at]));
                 let parts =
                     Vec::from_iter(groups.iter().map(|(route, places)| (route, part(places))));
@@ -144,6 +159,9 @@ impl Shards {
                     route.router.submit(items.iter().map(Borrow::borrow), awaited, trace);
                     Ok(replies.await)
                 }
+                Way::Tracked(client, trace) => {
+                    Ok(Box::pin(self.submit_tracked(client, route, items, trace)).await)
+                }
                 Way::Read(reader) => {
                     let items: Vec<&Item> = items.iter().map(Borrow::borrow).collect();
                     Box::pin(remote::read(reader, self, route, &items)).await
@@ -157,7 +175,7 @@ impl Shards {
         let whole = Item { wants_index: false, ..item.clone() };
         match placement::reach(item) {
             Reach::EachKey(words, merge) => self.to_each_key(way, whole, words, merge).await,
-            Reach::All(merge) => self.to_all(way, whole, merge).await,
+            Reach::All(merge) => self.to_all(way, whole, merge, None).await,
             Reach::Common => self.to_system_first(way, whole).await,
             _ => self.send(way, &self.system_route, from_ref(item)).await.swap_remove(0),
         }
@@ -198,7 +216,14 @@ impl Shards {
     }
 
     /// Has each shard do its part, the system shard first: that has no keys, but sessions and scripts.
-    async fn to_all(&self, way: Way<'_>, item: Item, merge: Merge) -> Reply {
+    /// A `scope` selects some of the shards with data.
+    pub(super) async fn to_all(
+        &self,
+        way: Way<'_>,
+        item: Item,
+        merge: Merge,
+        scope: Option<&Scope>,
+    ) -> Reply {
         let item = Item { is_part: true, ..item };
         let (end, first) = self.part(way, &self.system_route, &item).await;
         if end == SLOTS {
@@ -207,7 +232,12 @@ impl Shards {
         self.learn(0);
         let routes = self.routes();
         let ends = routes.iter().skip(1).map(|route| route.first()).chain([SLOTS]);
-        let walks = routes.iter().zip(ends).map(|(route, end)| self.walk(way, route, end, &item));
+        let mut walks = Vec::new();
+        for (route, end) in routes.iter().zip(ends) {
+            if scope.is_none_or(|scope| scope.contains(route.first())) {
+                walks.push(self.walk(way, route, end, &item));
+            }
+        }
         merged(
             way,
             merge,
@@ -250,7 +280,8 @@ impl Shards {
     }
 
     /// Brings all shards to the latest users, functions and limits.
-    pub(crate) async fn spread_common(&self) -> Result<(), ReplyError> {
+    #[doc(hidden)]
+    pub async fn spread_common(&self) -> Result<(), ReplyError> {
         let unfinished =
             || ReplyError::Uncertain("the change is committed but has not reached all shards yet");
         if !self.is_split() {
@@ -259,7 +290,7 @@ impl Shards {
         read::barrier(&self.system).await.map_err(|_| unfinished())?;
         self.refresh();
         let item = users::own_item(self.common().request.clone());
-        let reply = self.to_all(Way::Log(None), item, Merge::Same).await;
+        let reply = self.to_all(Way::Log(None), item, Merge::Same, None).await;
         if reply.is_error() { Err(unfinished()) } else { Ok(()) }
     }
 }
@@ -268,11 +299,7 @@ fn merged(way: Way<'_>, merge: Merge, mut answers: Vec<Reply>) -> Reply {
     let Some(failed) = answers.iter().position(Reply::is_error) else {
         return merge.of(answers, rand::random::<u32>() as usize);
     };
-    let may_be_done = |reply: &Reply| match reply {
-        Reply::Error(error) => error.code() == "UNCERTAIN",
-        _ => true,
-    };
-    if matches!(way, Way::Log(_)) && answers.iter().any(may_be_done) {
+    if !matches!(way, Way::Read(_)) && answers.iter().any(may_be_applied) {
         return ReplyError::Uncertain("the write may have been applied in only some shards").into();
     }
     answers.swap_remove(failed)

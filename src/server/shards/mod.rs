@@ -17,8 +17,10 @@ mod jobs;
 pub mod map;
 mod relay;
 mod remote;
+mod scope;
 pub mod survey;
 mod table;
+mod tracked;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -40,6 +42,7 @@ use map::Map;
 pub use relay::{ChangesStream, listen_regularly, serve_changes};
 pub use remote::serve_read;
 pub(super) use remote::{Reader, fetch, read};
+pub(super) use scope::Scope;
 use table::Table;
 pub(super) use table::{Groups, Leg};
 use talus_base::config::Live;
@@ -67,6 +70,7 @@ pub struct Shards {
     has_caught_up: AtomicBool,
     observers: Arc<Observers>,
     interest: relay::Interest,
+    scans: Mutex<scope::Scans>,
     live: Live,
 }
 
@@ -116,6 +120,7 @@ impl Shards {
             has_caught_up: false.into(),
             observers,
             interest,
+            scans: Mutex::default(),
             live,
         }
     }

@@ -22,12 +22,13 @@ use proto::node::v1::cluster_client::ClusterClient;
 use proto::node::v1::{self as wire, Changed, KeyChange, Publication, ScriptRead, WaitAttempt};
 use raft::{NodeId, ShardId};
 use storage::{Change, Kind, Message, Store, Touched};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::{Route, Shards};
+use crate::read::consistency::applied_index;
 use crate::{Observers, Server};
 use talus_base::clock::now;
 use talus_commands::acl::{Caller, Users};
@@ -56,6 +57,17 @@ pub(super) struct Interest(Mutex<Option<Instant>>);
 pub(super) struct Relay {
     listeners: Mutex<Vec<mpsc::Sender<Changed>>>,
     is_listening: AtomicBool,
+    /// The log index up to which the incoming stream has notified this node's observers.
+    /// It is 0 if there is no stream, or if its sender reports no indexes.
+    received: watch::Sender<u64>,
+}
+
+impl Relay {
+    /// Waits until the incoming stream has delivered a log index. Returns false if it cannot.
+    pub(super) async fn reach(&self, index: u64) -> bool {
+        let mut received = self.received.subscribe();
+        received.wait_for(|it| *it == 0 || *it >= index).await.is_ok_and(|it| *it != 0)
+    }
 }
 
 /// Hears of what one replica applies.
@@ -71,7 +83,7 @@ impl Observer for ShardObserver {
         };
         let mut listeners = route.relay.listeners.lock();
         if !listeners.is_empty() {
-            let changed = pack(&touched, &attempts);
+            let changed = pack(applied_index(store.applied()), &touched, &attempts);
             listeners.retain(|listener| listener.try_send(changed.clone()).is_ok());
         }
         drop(listeners);
@@ -147,11 +159,13 @@ impl Shards {
             if std::mem::replace(&mut had_source, source.is_some()) || had_source {
                 self.observers.replaced();
             }
+            route.relay.received.send_replace(source.as_ref().map_or(0, |(_, index, _)| *index));
             begun.take();
             match source {
-                Some((node, stream)) => self.take_changes(&route, node, stream).await,
+                Some((node, _, stream)) => self.take_changes(&route, node, stream).await,
                 None => sleep(PERIOD).await,
             }
+            route.relay.received.send_replace(0);
         }
         route.relay.is_listening.store(false, Relaxed);
     }
@@ -161,17 +175,18 @@ impl Shards {
             && self.interest.0.lock().is_some_and(|at| at.elapsed() < LINGER)
     }
 
-    async fn open(&self, route: &Route) -> Option<(NodeId, Streaming<Changed>)> {
+    /// Returns the sender, the log index after which its stream starts, and the stream.
+    async fn open(&self, route: &Route) -> Option<(NodeId, u64, Streaming<Changed>)> {
         for node in route.nodes().into_iter().filter(|node| self.system.consensus.is_present(*node))
         {
             let opened = async {
                 let (channel, route) = self.call(node, route.shard)?;
                 let mut client = ClusterClient::new(channel).max_decoding_message_size(usize::MAX);
                 let mut stream = client.changes(route).await.ok()?.into_inner();
-                stream.message().await.ok()?.map(|_| stream)
+                stream.message().await.ok()?.map(|first| (node, first.index, stream))
             };
-            if let Ok(Some(stream)) = timeout(BEGIN_MAX, opened).await {
-                return Some((node, stream));
+            if let Ok(Some(source)) = timeout(BEGIN_MAX, opened).await {
+                return Some(source);
             }
         }
         None
@@ -181,8 +196,10 @@ impl Shards {
         while self.needs(route) && self.system.consensus.is_present(node) {
             match timeout(PERIOD, stream.message()).await {
                 Ok(Ok(Some(changed))) => {
+                    let index = changed.index;
                     let (touched, attempts) = unpack(changed);
                     self.observers.applied_elsewhere(touched, attempts);
+                    route.relay.received.send_replace(index);
                 }
                 Ok(_) => return,
                 Err(_) => {}
@@ -221,19 +238,21 @@ pub async fn listen_regularly(server: Arc<Server>) {
 /// # Errors
 /// When the shard is not served here, or has no leader.
 pub fn serve_changes(shards: &Shards, asked: &wire::Route) -> Result<ChangesStream, Status> {
-    let (route, _) = shards.asked_for(Some(asked))?;
+    let (route, replica) = shards.asked_for(Some(asked))?;
     if route.unled() >= UNLED_MAX {
         return Err(Status::unavailable("the shard has no leader"));
     }
     let (listener, changes) = mpsc::channel(WAITING_MAX);
-    let _ = listener.try_send(Changed::default());
     let mut listeners = route.relay.listeners.lock();
+    // The index is read under the lock, so the stream contains every later entry.
+    let index = applied_index(replica.current.load().applied());
+    let _ = listener.try_send(Changed { index, ..Changed::default() });
     listeners.retain(|other| !other.is_closed());
     listeners.push(listener);
     Ok(ReceiverStream::new(changes).map(Ok).boxed())
 }
 
-fn pack(touched: &Touched, attempts: &[Attempt]) -> Changed {
+fn pack(index: u64, touched: &Touched, attempts: &[Attempt]) -> Changed {
     let number = |kind: Option<Kind>| kind.map_or(0, |kind| kind as u32 + 1);
     let change = |(key, it): (&[u8], &Change)| KeyChange {
         db: it.db,
@@ -261,6 +280,7 @@ fn pack(touched: &Touched, attempts: &[Attempt]) -> Changed {
         changes: it.changes.len() as u64,
     };
     Changed {
+        index,
         changes: touched.changes().map(change).collect(),
         emptied: touched.emptied.clone(),
         publications: touched.messages.iter().map(publication).collect(),

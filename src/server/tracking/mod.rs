@@ -10,6 +10,7 @@
 //!   told, or else invalidated at once.
 //! * A connection writes no push between the moment a key is remembered and the reply: no invalidation overtakes
 //!   the value that it is about.
+//! * The invalidations for a client's own write are queued before its reply is sent, and are sent with that reply.
 //! * No invalidation is dropped. A key for which there is no room is invalidated, and so are all when this node may
 //!   have missed changes; a client that does not take them is disconnected.
 //! * BCAST names only keys that the user may read when they change.
@@ -100,6 +101,11 @@ impl Tracking {
     /// Tells one client not to cache keys that it has read without their being remembered.
     pub fn invalidate_for(&self, client: &Client, keys: &[&Bytes]) {
         self.with_table(|table| table.invalidate_for(client.id(), keys));
+    }
+
+    /// Invalidates the whole cache of one client.
+    pub(crate) fn invalidate_all_for(&self, client: &Client) {
+        self.with_table(|table| table.invalidate_all_for(client.id()));
     }
 
     /// Tells of changes that were committed.

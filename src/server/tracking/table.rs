@@ -171,6 +171,11 @@ impl Table {
         self.tell_keys(self.trackers.get(&id), keys.iter().map(|key| &key[..]));
     }
 
+    /// Invalidates the whole cache of one client.
+    pub fn invalidate_all_for(&self, id: u64) {
+        self.tell(self.trackers.get(&id), &Reply::Null);
+    }
+
     /// Tells all clients to drop everything.
     pub fn invalidate_all(&mut self) {
         self.readers = Readers::default();
