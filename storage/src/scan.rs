@@ -67,7 +67,7 @@ impl View<'_> {
     ) -> Result<u64> {
         // Where no key is left here, the next shard goes on.
         let end = self.slots().end;
-        let after = if end < slots.end { u64::from(end) << HASH_BITS } else { 0 };
+        let after = if end < slots.end { cursor_of_slot(end) } else { 0 };
         let Some(space) = self.space() else { return Ok(after) };
         let start =
             self.resume(space, cursor)?.max(RowKey::slot(slots.start, space).bytes().to_vec());
@@ -221,6 +221,12 @@ impl View<'_> {
 /// The slot in which a scan goes on.
 pub fn slot_of_cursor(cursor: u64) -> u16 {
     (cursor >> HASH_BITS) as u16 % SLOTS
+}
+
+/// The cursor that starts a scan at a slot.
+#[doc(hidden)]
+pub fn cursor_of_slot(slot: u16) -> u64 {
+    u64::from(slot) << HASH_BITS
 }
 
 /// The cursor after a row: never 0, which is the start.

@@ -16,13 +16,13 @@ use storage::{SLOTS, Store, View};
 use super::masters::{self, Masters};
 use super::place::{Member, Place, host_and_port};
 use super::store::with_store;
-use crate::Server;
+use crate::{Client, Server};
 use talus_commands::verbs::ClusterVerb;
 
 const LAST_SLOT: u16 = SLOTS - 1;
 
 /// CLUSTER.
-pub async fn cluster(server: &Arc<Server>, verb: ClusterVerb) -> Reply {
+pub async fn cluster(server: &Arc<Server>, client: &Client, verb: ClusterVerb) -> Reply {
     let replica = server.replica.load_full();
     let place = match verb {
         ClusterVerb::Slots | ClusterVerb::Shards => Place::after_election(&replica).await,
@@ -33,6 +33,8 @@ pub async fn cluster(server: &Arc<Server>, verb: ClusterVerb) -> Reply {
     {
         return reply;
     }
+    let is_elsewhere =
+        |slot| masters::scope_of(server, client).is_some_and(|it| !it.contains(slot));
     match verb {
         ClusterVerb::MyId => Reply::bulk(place.node_name(place.me)),
         ClusterVerb::MyShardId => Reply::bulk(place.shard_name()),
@@ -45,6 +47,8 @@ pub async fn cluster(server: &Arc<Server>, verb: ClusterVerb) -> Reply {
         ClusterVerb::Links => Reply::EMPTY_ARRAY,
         ClusterVerb::Replicas(node) => replicas(&place, &node).into(),
         ClusterVerb::SlotStats(choice) => masters::slot_stats(server, &place, choice).await.into(),
+        ClusterVerb::CountKeysInSlot(slot) if is_elsewhere(slot) => Reply::Integer(0),
+        ClusterVerb::GetKeysInSlot { slot, .. } if is_elsewhere(slot) => Reply::EMPTY_ARRAY,
         ClusterVerb::CountKeysInSlot(slot) => count_keys_in(server, slot).await.into(),
         ClusterVerb::GetKeysInSlot { slot, count } => keys_in(server, slot, count).await.into(),
     }

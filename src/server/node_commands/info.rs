@@ -1,4 +1,4 @@
-//! INFO: sections of facts, as Redis 7.2 names and orders them.
+//! INFO: sections of facts, as Redis 7.4 names and orders them.
 //!
 //! A section is a row of a table; its fields are data, made by one function a section. Names that
 //! tools read are kept even where the only truth is zero: there are no forks, no AOF beside the
@@ -30,6 +30,7 @@ use resp::Reply;
 
 use super::place::Place;
 use crate::session::{Door, Gatekeeper};
+use crate::shards::Scope;
 use crate::shards::survey::Seen;
 use crate::{Client, Replica, Server};
 
@@ -59,6 +60,8 @@ struct Facts<'a> {
     shows_keys: bool,
     /// What all nodes say of the shards with data, if that is asked for.
     shards: BTreeMap<u16, Seen>,
+    /// The slots whose keys are counted, if not all.
+    scope: Option<Scope>,
 }
 
 /// When a section is shown.
@@ -141,7 +144,8 @@ pub async fn info(server: &Server, client: &Client, names: &[String]) -> Reply {
     let place = Place::of(&replica);
     let door = server.door(client);
     let shows_keys = client.login.user_among(&server.users()).is_some_and(|it| it.may_list_keys());
-    let facts = Facts { server, door, replica, place, shows_keys, shards };
+    let scope = super::scope_of(server, client);
+    let facts = Facts { server, door, replica, place, shows_keys, shards, scope };
     let known = if door == Door::Sentinel { SENTINEL_SECTIONS } else { SECTIONS };
     let asked = known.iter().filter(|section| section.is_asked_for(names));
     let sections = asked.map(|section| (section.title, (section.fields)(&facts)));

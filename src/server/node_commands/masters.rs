@@ -13,7 +13,10 @@ use storage::SLOTS;
 
 use super::cluster::{endpoint, info_of, line_of, shard_node};
 use super::place::{Member, Place};
-use crate::{Server, read};
+use crate::session::{Door, Gatekeeper};
+use crate::shards::Scope;
+use crate::{Client, Server, read};
+use talus_commands::COMPATIBILITY_LEVEL;
 use talus_commands::verbs::{ClusterVerb, SlotChoice};
 
 /// Who leads which slots.
@@ -96,6 +99,23 @@ impl<'a> Masters<'a> {
         );
         Reply::named([("slots", Reply::Array(slots)), ("nodes", Reply::Array(vec![node]))])
     }
+}
+
+/// Whether a client sees this node as one of several masters, each of which lists and counts only its own keys.
+/// This requires the feature level that has `CLIENT ROUTING`, which tools need to see all keys.
+pub(crate) fn is_scoped(server: &Server, client: &Client) -> bool {
+    server.door(client) == Door::Cluster
+        && server.is_split()
+        && server.level() >= COMPATIBILITY_LEVEL
+}
+
+/// The slots that this node announces as its own, if the client [is scoped](is_scoped).
+pub(crate) fn scope_of(server: &Server, client: &Client) -> Option<Scope> {
+    is_scoped(server, client).then(|| {
+        let place = Place::of(&server.replica.load_full());
+        let ranges = Masters::of(server, &place).ranges.into_iter();
+        Scope(ranges.filter(|(_, leader)| *leader == place.me).map(|(slots, _)| slots).collect())
+    })
 }
 
 fn bounds(slots: &RangeInclusive<u16>) -> impl Iterator<Item = Reply> + use<> {

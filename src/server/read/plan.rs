@@ -18,8 +18,9 @@ use super::consistency::catch_up;
 use super::{Reading, remember, script_reads};
 use crate::connection::accounting::trace_reads;
 use crate::connection::wire::Wire;
+use crate::node_commands::{is_scoped, scope_of};
 use crate::session::Query;
-use crate::shards::{self, Groups, Leg, Reader, Route, Shards, Way};
+use crate::shards::{self, Groups, Leg, Reader, Route, Scope, Shards, Way};
 use crate::{Client, Replica, Server, now};
 use talus_base::telemetry::traces::Span;
 use talus_replication::keyspace::placement;
@@ -41,7 +42,11 @@ pub async fn run(
     let mut reading = Reading { server, replica: Arc::clone(&shards.system), protocol, wire };
     while !queries.is_empty() {
         let table = shards.table.load_full();
-        let slot_of = |it: &Query| placement::one_slot_of(it.command, &it.request);
+        let client = reading.wire.client();
+        let slot_of = |it: &Query| match Scope::restricts(it.command) && is_scoped(server, client) {
+            true => None,
+            false => placement::one_slot_of(it.command, &it.request),
+        };
         let (mut source, count) = match table.next_leg(queries, slot_of, || shards.keeps_order()) {
             Leg::One(route, count) => {
                 (barriers.one(reading.wire.client(), route, &queries[..count]).await, count)
@@ -218,7 +223,13 @@ impl Reading<'_> {
         }
         let (shards, way) =
             (self.server.shards.load_full(), Way::Read(Reader::of(self.server, query)));
-        let reply = shards.dispatch(way, &[item_of(query)]).await.swap_remove(0);
+        let reply = if Scope::restricts(query.command)
+            && let Some(scope) = scope_of(self.server, self.wire.client())
+        {
+            Box::pin(shards.read_within(scope, way, query)).await
+        } else {
+            shards.dispatch(way, &[item_of(query)]).await.swap_remove(0)
+        };
         self.if_allowed(query, reply)
     }
 

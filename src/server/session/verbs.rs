@@ -40,6 +40,7 @@ impl Session {
             Verb::ClientSetInfo { fact, value } => self.client.set_info(fact, &value)?,
             Verb::ClientNoEvict(_) => {}
             Verb::ClientNoTouch(no_touch) => self.client.set_no_touch(no_touch),
+            Verb::ClientRouting(is_forwarded) => self.set_routing(is_forwarded, gate),
             Verb::ClientConsistency(None) => {
                 return Ok(reply(Reply::bulk(self.consistency.text())));
             }
@@ -60,6 +61,16 @@ impl Session {
             Verb::Asking => {}
         }
         Ok(Plan::Reply(Reply::OK))
+    }
+
+    fn set_routing(&mut self, is_forwarded: bool, gate: &dyn Gatekeeper) {
+        self.client.set_forwarded(is_forwarded);
+        self.door = gate.door(&self.client);
+    }
+
+    /// Updates what `INFO` and `CLIENT LIST` report about watched keys.
+    pub(crate) fn publish_watches(&self) {
+        self.client.watched.update(&self.watches);
     }
 
     fn plan_watch(&mut self, keys: Vec<Bytes>) -> Result<Plan, ReplyError> {
@@ -88,6 +99,7 @@ impl Session {
         self.watches.clear();
         self.db = 0;
         self.reads_at_replicas = false;
+        self.set_routing(false, gate);
         (self.consistency, self.numbering) = (gate.consistency(), Numbering::default());
         self.client.position.forget();
         self.client.position.set_shown(false, false);

@@ -9,12 +9,14 @@ pub(super) fn fields(facts: &Facts<'_>) -> Vec<Field> {
     dbs(facts).iter().map(|db| line(db, now_ms)).collect()
 }
 
-/// Those of all shards together.
+/// The sum over the shards in the client's scope.
 fn dbs(facts: &Facts<'_>) -> Vec<DbStats> {
     if facts.shards.is_empty() {
         return facts.replica.current.load().stats().dbs;
     }
-    let (replicas, mut all) = (facts.shards.values().flat_map(|seen| &seen.replica), Vec::new());
+    let in_scope = |first| facts.scope.as_ref().is_none_or(|scope| scope.contains(first));
+    let shards = facts.shards.iter().filter(|(first, _)| in_scope(**first));
+    let (replicas, mut all) = (shards.flat_map(|(_, seen)| &seen.replica), Vec::new());
     replicas.flat_map(|replica| replica.dbs()).for_each(|db| db.add_to(&mut all));
     all
 }
