@@ -35,5 +35,6 @@ pub use reply_decode::{ReplyDecoder, decode_replies};
 pub use request::{Limits, Request};
 pub use writer::{PIECE_BYTES, ReplyWriter};
 
-/// The version of Redis whose behaviour is offered; clients and scripts choose features by it.
-pub const REDIS_VERSION: &str = "7.2.4";
+/// The version of Redis whose behaviour is offered; clients choose features by it. Scripts see the version of
+/// their feature level instead.
+pub const REDIS_VERSION: &str = "7.4.0";

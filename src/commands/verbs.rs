@@ -68,6 +68,8 @@ pub enum SessionVerb {
     ClientNoEvict(bool),
     /// Whether its reads count for the age of keys.
     ClientNoTouch(bool),
+    /// Whether its requests are forwarded regardless of `server.routing`.
+    ClientRouting(bool),
     /// This connection described as in the list.
     ClientInfo,
     /// Choose the read level, by its words; without any, tell it.
@@ -394,6 +396,8 @@ pub struct KillFilters {
     pub local_address: Option<String>,
     /// By user.
     pub user: Option<String>,
+    /// Connections that are at least this many seconds old.
+    pub max_age_s: Option<u64>,
     /// The caller too; by default it is spared.
     pub me_too: bool,
 }

@@ -5,13 +5,14 @@ mod mailbox;
 mod position;
 mod redis_replica;
 mod tracking;
+mod watched;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::os::fd::RawFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -47,6 +48,8 @@ pub struct Client {
     /// See [`Client::note_memory`].
     memory: [AtomicUsize; 5],
     no_touch: AtomicBool,
+    forwarded: AtomicBool,
+    pub(crate) watched: watched::Watched,
     resp3: AtomicBool,
     blocked: AtomicBool,
     monitor: AtomicBool,
@@ -91,6 +94,8 @@ impl Client {
             db: AtomicU32::new(0),
             queued: AtomicU32::new(0),
             no_touch: AtomicBool::new(false),
+            forwarded: AtomicBool::new(false),
+            watched: watched::Watched::default(),
             memory: Default::default(),
             blocked: AtomicBool::new(false),
             monitor: AtomicBool::new(false),
@@ -228,6 +233,21 @@ impl Client {
         !self.no_touch.load(Ordering::Relaxed)
     }
 
+    /// CLIENT ROUTING.
+    pub(crate) fn set_forwarded(&self, is_forwarded: bool) {
+        self.forwarded.store(is_forwarded, Ordering::Relaxed);
+    }
+
+    /// Whether it has opted out of redirects.
+    pub(crate) fn is_forwarded(&self) -> bool {
+        self.forwarded.load(Ordering::Relaxed)
+    }
+
+    /// The time since it connected.
+    pub(crate) fn age(&self) -> Duration {
+        self.since.elapsed()
+    }
+
     /// Names it.
     ///
     /// # Errors
@@ -284,12 +304,14 @@ impl Client {
         let (pushes, pushed) = self.mailbox.held();
         let [input, room, queue, output, total] =
             self.memory.each_ref().map(|place| place.load(Ordering::Relaxed));
+        let watched = self.watched.count();
         let redirect = self.tracking.redirect();
         let events = if output > 0 { "rw" } else { "r" };
         let resp = if self.protocol() == Protocol::Resp3 { 3 } else { 2 };
         format!(
             "id={} addr={} laddr={} fd={} name={} age={} idle={} flags={} db={} sub={channels} \
-             psub={patterns} ssub={shard_channels} multi={queued} qbuf={input} qbuf-free={room} \
+             psub={patterns} ssub={shard_channels} multi={queued} watch={watched} \
+             qbuf={input} qbuf-free={room} \
              argv-mem=0 multi-mem={queue} rbs=0 rbp=0 obl={output} oll={pushes} omem={} \
              tot-mem={} events={events} cmd={} \
              user={user} redir={redirect} resp={resp} lib-name={} \

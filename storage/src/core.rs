@@ -96,6 +96,8 @@ pub(crate) struct Counters {
     pub rocks_reads: AtomicU64,
     pub drained_rows: AtomicU64,
     pub expired: AtomicU64,
+    pub expired_fields: AtomicU64,
+    pub evicted_scripts: AtomicU64,
 }
 
 impl Counters {

@@ -55,6 +55,10 @@ pub struct Stats {
     pub drained_rows: u64,
     /// Keys removed because they had expired.
     pub expired: u64,
+    /// Hash fields removed because they had expired.
+    pub expired_fields: u64,
+    /// Scripts of `EVAL` removed to make space for newer ones.
+    pub evicted_scripts: u64,
     /// Whether what [`Store::compact_soon`] has asked for is yet to end.
     pub is_compacting: bool,
 }
@@ -78,6 +82,13 @@ impl DbStats {
     }
 }
 
+/// What a transaction adds to the counters of [`Stats`] when it commits.
+#[derive(Debug, Default, Clone, Copy)]
+pub(crate) struct Removed {
+    pub expired_fields: u64,
+    pub evicted_scripts: u64,
+}
+
 impl Stats {
     /// Adds those of another store of this node.
     pub fn add(&mut self, other: &Self) {
@@ -92,6 +103,8 @@ impl Stats {
         self.drains += other.drains;
         self.drained_rows += other.drained_rows;
         self.expired += other.expired;
+        self.expired_fields += other.expired_fields;
+        self.evicted_scripts += other.evicted_scripts;
         self.is_compacting |= other.is_compacting;
     }
 
@@ -138,6 +151,8 @@ impl Store {
             rocks_reads: count(&core.counters.rocks_reads),
             drained_rows: count(&core.counters.drained_rows),
             expired: count(&core.counters.expired),
+            expired_fields: count(&core.counters.expired_fields),
+            evicted_scripts: count(&core.counters.evicted_scripts),
             is_compacting: count(&core.collections_asked) > 0 || core.are_foreign_rows_due(),
             ..Stats::default()
         };

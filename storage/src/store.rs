@@ -93,6 +93,8 @@ impl Store {
         let settles = state.root.is_settled() && !published.root.is_settled();
         drop(published);
         Counters::add(&self.core.counters.expired, state.touched.expired().count() as u64);
+        Counters::add(&self.core.counters.expired_fields, state.touched.removed.expired_fields);
+        Counters::add(&self.core.counters.evicted_scripts, state.touched.removed.evicted_scripts);
         Counters::add(&self.core.dead_values.pending, state.touched.buried);
         let dirty_bytes = {
             let mut published = self.core.published.write();

@@ -297,6 +297,12 @@ impl<'s> Txn<'s> {
         self.state.touched.calls.note(command, db, request);
     }
 
+    /// Counts a script in [`crate::Stats::evicted_scripts`].
+    #[doc(hidden)]
+    pub fn note_evicted_script(&mut self) {
+        self.state.touched.removed.evicted_scripts += 1;
+    }
+
     /// A script reads keys, which matters if it has an author.
     pub fn note_reads<'k>(&mut self, keys: impl Iterator<Item = &'k Bytes>) -> Result<()> {
         let touched = &mut self.state.touched;
@@ -386,7 +392,11 @@ impl<'s> Txn<'s> {
             None => None,
         };
         let mut found = Found { db, space, meta, hash, old };
-        if found.entry().is_some_and(|entry| entry.header.has_expired(self.now())) {
+        if let Some(entry) = found.entry().filter(|entry| entry.header.has_expired(self.now())) {
+            // Without an expired TTL of its own, it is a hash whose fields have all expired.
+            if entry.header.deadline.is_none_or(|deadline| deadline > self.now()) {
+                self.state.touched.removed.expired_fields += entry.header.size;
+            }
             self.as_event(EXPIRED, |txn| txn.remove(&mut found));
         }
         Ok(found)

@@ -162,7 +162,16 @@ def pools(port, protocol):
     pool.disconnect()
 
 
+def client_side_cache(port):
+    r = redis.Redis("127.0.0.1", port, protocol=3, cache_config=redis.cache.CacheConfig(), single_connection_client=True)
+    for value in range(200):
+        r.set("cached", value)
+        assert r.get("cached") == b"%d" % value, "a connection reads its own write"
+    r.close()
+
+
 def check(port):
+    client_side_cache(port)
     for protocol in (2, 3):
         r = connect(port, protocol)
         assert r.flushall()

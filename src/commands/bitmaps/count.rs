@@ -6,14 +6,14 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError};
 use storage::View;
 
-use super::offsets::{Unit, bit_range, bytes_of};
+use super::offsets::{Unit, bit_range, bytes_of, check_range};
 use crate::strings::positions;
 use crate::{Args, Parse, Read, Result};
 
 /// BITCOUNT key [start end [BYTE | BIT]]
 pub(super) struct BitCount {
     key: Bytes,
-    /// Of no concern without a key.
+    /// See [`check_range`].
     range: Result<(i64, i64, Unit), ReplyError>,
 }
 
@@ -34,6 +34,7 @@ fn range(args: &mut Args<'_>) -> Result<(i64, i64, Unit), ReplyError> {
 
 impl Read for BitCount {
     fn read(&self, view: &View<'_>) -> Result<Reply> {
+        check_range(view, &self.range)?;
         let Some(string) = view.long_string(&self.key)? else { return Ok(Reply::Integer(0)) };
         let (start, end, unit) = self.range.clone()?;
         let bits = bit_range(unit, string.len(), |units| positions(start, end, units));

@@ -7,7 +7,7 @@ use resp::{Reply, ReplyError};
 use storage::{LongString, View};
 
 use super::count::{first_mask, last_mask};
-use super::offsets::{Unit, bit_range, bytes_of};
+use super::offsets::{Unit, bit_range, bytes_of, check_range};
 use crate::strings::clamped;
 use crate::{Args, Parse, Read, Result};
 
@@ -15,7 +15,7 @@ use crate::{Args, Parse, Read, Result};
 pub(super) struct BitPos {
     key: Bytes,
     bit: bool,
-    /// Of no concern without a key.
+    /// See [`check_range`].
     range: Result<Span, ReplyError>,
 }
 
@@ -53,6 +53,7 @@ impl Span {
 
 impl Read for BitPos {
     fn read(&self, view: &View<'_>) -> Result<Reply> {
+        check_range(view, &self.range)?;
         let Some(string) = view.long_string(&self.key)? else {
             return Ok(Reply::Integer(if self.bit { -1 } else { 0 }));
         };

@@ -4,9 +4,9 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use resp::{ReplyError, number};
-use storage::STRING_BYTES_MAX;
+use storage::{STRING_BYTES_MAX, View};
 
-use crate::Args;
+use crate::{Args, COMPATIBILITY_LEVEL};
 
 /// A bit's offset, which must lie within the largest string.
 pub(super) fn bit_offset(args: &mut Args<'_>) -> Result<u64, ReplyError> {
@@ -24,6 +24,17 @@ pub(super) fn field_offset(text: &Bytes, width: u32) -> Result<u64, ReplyError> 
 fn checked(offset: Option<i64>) -> Result<u64, ReplyError> {
     let offset = offset.and_then(|offset| u64::try_from(offset).ok());
     offset.filter(|offset| offset >> 3 < STRING_BYTES_MAX).ok_or(ReplyError::BitOffset)
+}
+
+/// Rejects an invalid range before the key is looked up, as Redis 7.4 does. Lower feature levels check the key first.
+pub(super) fn check_range<T>(
+    view: &View<'_>,
+    range: &Result<T, ReplyError>,
+) -> Result<(), ReplyError> {
+    match range {
+        Err(error) if view.level() >= COMPATIBILITY_LEVEL => Err(error.clone()),
+        _ => Ok(()),
+    }
 }
 
 /// What `start` and `end` are counted in.

@@ -13,12 +13,12 @@ use crate::verbs::{
     AdminVerb, ClientFact, ClientKill, ClientType, KillFilters, PositionVerb, ReplyMode,
     SessionVerb,
 };
-use crate::{Args, Result, SESSIONS_LEVEL};
+use crate::{Args, COMPATIBILITY_LEVEL, Result, SESSIONS_LEVEL};
 
 const LIST_SYNTAX: &str = "[TYPE {NORMAL | MASTER | REPLICA | PUBSUB}] [ID {client-id:integer}...]";
 const KILL_SYNTAX: &str = "{ip:port | {ID client-id:integer | \
      TYPE {NORMAL | MASTER | SLAVE | REPLICA | PUBSUB} | USER username | ADDR address | \
-     LADDR address | SKIPME {YES | NO}}...}";
+     LADDR address | SKIPME {YES | NO} | MAXAGE maxage:integer}...}";
 /// The version of Talus, for what Redis does not have.
 const SINCE_TALUS: &str = "0.1.0";
 const N_CLIENTS: &str = "O(N) where N is the number of connections";
@@ -109,6 +109,15 @@ pub(super) static TABLE: &[Command] = &Command::family(
             "Chooses which replies are sent.",
             "{ON | OFF | SKIP}",
         ),
+        own("client|routing", exactly(3), routing)
+            .no_multi()
+            .since_level(COMPATIBILITY_LEVEL)
+            .docs(
+                SINCE_TALUS,
+                "O(1)",
+                "Serves all keys on this connection, or follows the node's routing setting.",
+                "{FORWARD | DEFAULT}",
+            ),
         own("client|seq", exactly(3), consistency::sequence)
             .no_multi()
             .since_level(SESSIONS_LEVEL)
@@ -219,6 +228,11 @@ fn reply(args: &mut Args<'_>) -> Result<SessionVerb, ReplyError> {
     found.map(|(_, mode)| SessionVerb::ClientReply(mode)).ok_or(ReplyError::Syntax)
 }
 
+/// CLIENT ROUTING FORWARD | DEFAULT
+fn routing(args: &mut Args<'_>) -> Result<SessionVerb, ReplyError> {
+    args.either("FORWARD", "DEFAULT").map(SessionVerb::ClientRouting).ok_or(ReplyError::Syntax)
+}
+
 /// CLIENT SETINFO LIB-NAME name | LIB-VER version
 fn set_info(args: &mut Args<'_>) -> Result<SessionVerb, ReplyError> {
     let name = args.text()?;
@@ -290,6 +304,11 @@ fn kill_filter(args: &mut Args<'_>, filters: &mut KillFilters) -> Result<(), Rep
         filters.local_address = Some(args.text()?);
     } else if args.keyword_with_value("USER") {
         filters.user = Some(args.text()?);
+    } else if args.keyword_with_value("MAXAGE") {
+        let age =
+            args.integer().map_err(|_| refuse("ERR maxage is not an integer or out of range"))?;
+        let age = u64::try_from(age).ok().filter(|age| *age > 0);
+        filters.max_age_s = Some(age.ok_or_else(|| refuse("ERR maxage should be greater than 0"))?);
     } else if args.keyword_with_value("SKIPME") {
         filters.me_too = !args.either("YES", "NO").ok_or(ReplyError::Syntax)?;
     } else {

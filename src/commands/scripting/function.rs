@@ -31,7 +31,7 @@ impl Parse for Load {
 
 impl Write for Load {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
-        let new = NewLibrary::of(&self.source, txn.steps())?;
+        let new = NewLibrary::of(&self.source, txn.steps(), txn.level())?;
         let name = new.library.name.clone();
         if self.replaces {
             libraries::delete(txn, |other| other == name)?;
@@ -202,7 +202,8 @@ impl Write for Restore {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
         txn.steps().spend(4 * self.payload.len() as u64)?;
         let sources = restore_libraries(&self.payload, txn.steps())?;
-        let restored = sources.iter().map(|source| NewLibrary::of(source, txn.steps()));
+        let restored =
+            sources.iter().map(|source| NewLibrary::of(source, txn.steps(), txn.level()));
         let restored = restored.collect::<Result<Vec<_>>>()?;
         libraries::delete(txn, |name| match self.policy {
             Policy::Flush => true,

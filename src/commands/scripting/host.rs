@@ -3,6 +3,7 @@
 //! A script sees nothing of its node: TIME is log time, PUBLISH counts no subscribers, INFO tells the version
 //! alone, and what else a node would answer is refused.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -15,7 +16,7 @@ use super::Control;
 use crate::acl::Caller;
 use crate::errors::refuse;
 use crate::{AdminVerb, Args, Command, Error, Group, Handler, Result, SessionVerb};
-use crate::{REDIS_VERSION, Want, restrictions, table};
+use crate::{COMPATIBILITY_LEVEL, Want, restrictions, table};
 
 /// What a script works on.
 pub enum Data<'a, 's> {
@@ -59,9 +60,18 @@ pub struct ScriptHost<'a, 's> {
     reason: Error,
 }
 
+/// The Redis version that scripts see. It affects what a log entry does, so it changes only with the feature level.
+pub fn redis_version_at(level: u32) -> &'static str {
+    if level >= COMPATIBILITY_LEVEL { "7.4.0" } else { "7.2.4" }
+}
+
 pub fn out_of_memory() -> ReplyError {
     let max = lua::MEMORY_BYTES_MAX;
     refuse(format!("ERR the script allocates more than {max} bytes, and was not carried out"))
+}
+
+fn unknown_command() -> ReplyError {
+    refuse("ERR Unknown Redis command called from script")
 }
 
 fn not_allowed() -> ReplyError {
@@ -94,6 +104,12 @@ impl<'a, 's> ScriptHost<'a, 's> {
         })
     }
 
+    /// The request with its command's original name, unless `rename-command` has removed the name that it uses.
+    fn restore_name<'r>(&self, request: &'r [Bytes]) -> Option<Cow<'r, [Bytes]>> {
+        let Some(caller) = &self.caller else { return Some(request.into()) };
+        caller.user.config.renames.restore(self.level, request).ok()
+    }
+
     /// The row of a request that the script may make.
     fn admit(&self, request: &[Bytes]) -> Result<&'static Command, ReplyError> {
         let command = match table::resolve_at(self.level, request) {
@@ -101,7 +117,7 @@ impl<'a, 's> ScriptHost<'a, 's> {
             Err(ReplyError::Arity(_)) => {
                 return Err(refuse("ERR Wrong number of args calling Redis command from script"));
             }
-            _ => return Err(refuse("ERR Unknown Redis command called from script")),
+            _ => return Err(unknown_command()),
         };
         let waits = command.wait_of(request).map(|wait| wait.want);
         if command.is_refused_in_scripts() {
@@ -110,7 +126,9 @@ impl<'a, 's> ScriptHost<'a, 's> {
             Err(crate::needs_one_shard(&format!("'{}' in a script", command.name)))
         } else if command.is_write() && !self.may_write {
             Err(read_only())
-        } else if matches!(waits, Some(Want::Entry | Want::Delivery(_))) {
+        } else if self.level < COMPATIBILITY_LEVEL
+            && matches!(waits, Some(Want::Entry | Want::Delivery(_)))
+        {
             let name = request[0].escape_ascii();
             Err(refuse(format!("ERR {name} command is not allowed with BLOCK option from scripts")))
         } else {
@@ -119,9 +137,10 @@ impl<'a, 's> ScriptHost<'a, 's> {
     }
 
     fn carry_out(&mut self, request: &[Bytes]) -> Result<Reply> {
+        let request = &*self.restore_name(request).ok_or_else(unknown_command)?;
         let command = self.admit(request)?;
         if let Some(caller) = &self.caller {
-            caller.authorize(command, request, self.data.steps())?;
+            caller.authorize_in(self.db, command, request, self.data.steps())?;
         }
         if let Data::Log(txn) = &mut self.data
             && command.is_write()
@@ -138,6 +157,9 @@ impl<'a, 's> ScriptHost<'a, 's> {
             self.note_reads(command, request)?;
         }
         let args = &mut Args::from_script(command, request);
+        if command.names_database() {
+            args.limit_databases(self.data.look(crate::databases::count)?);
+        }
         match command.handler {
             Handler::Admin(verb) => self.answer_for_node(verb.parse(args)?),
             Handler::Session(verb) => {
@@ -167,11 +189,12 @@ impl<'a, 's> ScriptHost<'a, 's> {
 
     /// `redis.acl_check_cmd`
     fn is_permitted(&self, request: &[Bytes]) -> Result<Reply> {
+        let request = &*self.restore_name(request).unwrap_or_default();
         let command = table::resolve_at(self.level, request).ok().filter(|it| !it.is_internal());
         let command =
             command.ok_or_else(|| refuse("ERR Invalid command passed to redis.acl_check_cmd()"))?;
         let Some(caller) = &self.caller else { return Ok(Reply::Bool(true)) };
-        Ok(Reply::Bool(caller.lacks(command, request, self.data.steps())?.is_none()))
+        Ok(Reply::Bool(caller.lacks_in(self.db, command, request, self.data.steps())?.is_none()))
     }
 
     /// What the script hears, unless it has to end.
@@ -208,8 +231,16 @@ impl<'a, 's> ScriptHost<'a, 's> {
                     [now / 1000, now % 1000 * 1000].map(|it| Reply::bulk(it.to_string())).into(),
                 ))
             }
-            (AdminVerb::Info { .. }, _) => {
-                Ok(Reply::text(format!("# Server\r\nredis_version:{REDIS_VERSION}\r\n")))
+            (AdminVerb::Info { .. }, _) => Ok(Reply::text(format!(
+                "# Server\r\nredis_version:{}\r\n",
+                redis_version_at(self.level)
+            ))),
+            // A script cannot block, and its writes have not been acknowledged yet.
+            (AdminVerb::Wait { .. }, _) if self.level >= COMPATIBILITY_LEVEL => {
+                Ok(Reply::Integer(0))
+            }
+            (AdminVerb::WaitAof { .. }, _) if self.level >= COMPATIBILITY_LEVEL => {
+                Ok(Reply::Array(vec![Reply::Integer(0); 2]))
             }
             (AdminVerb::Publish { sharded, channel, message }, Data::Log(txn))
                 if self.may_write =>
@@ -241,6 +272,10 @@ impl Host for ScriptHost<'_, '_> {
 
     fn check_permission(&mut self, request: &[Bytes]) -> Result<Reply, Abort> {
         self.tell(self.is_permitted(request))
+    }
+
+    fn redis_version(&self) -> &'static str {
+        redis_version_at(self.level)
     }
 
     fn seed(&mut self) -> u64 {

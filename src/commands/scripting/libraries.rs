@@ -8,7 +8,7 @@ use resp::Reply;
 use storage::{Steps, Txn, View};
 
 use super::compiled::{self, Kind};
-use super::host::out_of_memory;
+use super::host::{out_of_memory, redis_version_at};
 use super::rows;
 use super::scripts::{self, Script};
 use super::source::{Access, Digest, library_name, only_reads};
@@ -102,11 +102,11 @@ pub fn delete(txn: &mut Txn<'_>, is_meant: impl Fn(&str) -> bool) -> Result<bool
 
 impl NewLibrary {
     /// Compiles a source, and lets it register its functions.
-    pub fn of(source: &Bytes, steps: &Steps) -> Result<Self> {
+    pub fn of(source: &Bytes, steps: &Steps, level: u32) -> Result<Self> {
         steps.spend(lua::compile_steps(source))?;
         let (name, digest) = (library_name(source)?, scripts::digest(source, steps)?);
         let bytecode = compiled::compile(Kind::Library, source)?;
-        let functions = register(&lua::Code::load(&bytecode), steps)?;
+        let functions = register(&lua::Code::load(&bytecode), steps, level)?;
         let weight_of =
             |it: &Function| rows::weight(&it.name) + it.description.as_ref().map_or(0, Vec::len);
         let weight =
@@ -145,8 +145,8 @@ impl NewLibrary {
     }
 }
 
-fn register(code: &lua::Code, steps: &Steps) -> Result<Vec<Function>> {
-    let registered = lua::register(&mut Loading { steps, left: LOAD_STEPS_MAX }, code);
+fn register(code: &lua::Code, steps: &Steps, level: u32) -> Result<Vec<Function>> {
+    let registered = lua::register(&mut Loading { steps, level, left: LOAD_STEPS_MAX }, code);
     steps.check()?;
     let function = |it: lua::Registered| Function {
         name: it.name,
@@ -166,6 +166,7 @@ fn register(code: &lua::Code, steps: &Steps) -> Result<Vec<Function>> {
 /// The host of a library that registers its functions, which sees neither commands nor chance.
 struct Loading<'s> {
     steps: &'s Steps,
+    level: u32,
     left: u64,
 }
 
@@ -177,6 +178,10 @@ impl Host for Loading<'_> {
 
     fn call(&mut self, _: &[Bytes]) -> Result<Reply, Abort> {
         Err(Abort::Host)
+    }
+
+    fn redis_version(&self) -> &'static str {
+        redis_version_at(self.level)
     }
 
     fn seed(&mut self) -> u64 {

@@ -71,6 +71,7 @@ impl Script {
         self.add_to(txn, &mut evaluated)?;
         while weight(&evaluated) > EVALUATED_BYTES_MAX {
             rows::delete(txn, &row(&evaluated.remove(0).0))?;
+            txn.note_evicted_script();
         }
         rows::put_list(txn, EVALUATED, &evaluated)
     }

@@ -13,6 +13,7 @@ mod keyspace;
 mod lists;
 mod pieces;
 mod pika;
+mod redis_version;
 mod rows;
 mod scripting;
 mod sets;

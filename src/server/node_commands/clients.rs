@@ -76,6 +76,7 @@ fn matches(client: &Client, filters: &KillFilters) -> bool {
     filters.id.is_none_or(|id| id == client.id())
         && filters.kind.is_none_or(|kind| kind == kind_of(client))
         && filters.user.as_ref().is_none_or(|user| user.as_bytes() == client.login.user().name)
+        && filters.max_age_s.is_none_or(|age| client.age().as_secs() >= age)
         && is(&filters.address, client.address())
         && is(&filters.local_address, client.local_address())
 }

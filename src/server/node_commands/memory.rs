@@ -37,6 +37,13 @@ impl MemoryMarks {
     }
 }
 
+/// Bytes that the allocator has released but the operating system may not have reclaimed, as of [`Allocator::now`].
+pub(super) fn muzzy_bytes() -> u64 {
+    let read = |name: &str| -> usize { name.name().read().unwrap_or_default() };
+    // Arena 4096 stands for all arenas.
+    (read("stats.arenas.4096.pmuzzy\0") * read("arenas.page\0")) as u64
+}
+
 /// What the allocator says, in bytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Allocator {
@@ -175,7 +182,7 @@ pub fn stats(server: &Server) -> Reply {
     Reply::named(facts.chain(ratios))
 }
 
-fn bytes_of(usage: &Usage) -> [(&'static str, i64); 20] {
+fn bytes_of(usage: &Usage) -> [(&'static str, i64); 24] {
     let Usage { allocator, rss, .. } = *usage;
     let bytes = |count: u64| difference(count, 0);
     [
@@ -189,13 +196,17 @@ fn bytes_of(usage: &Usage) -> [(&'static str, i64); 20] {
         ("aof.buffer", 0),
         ("lua.caches", 0),
         ("functions.caches", 0),
+        ("overhead.db.hashtable.lut", 0),
+        ("overhead.db.hashtable.rehashing", 0),
         ("overhead.total", bytes(usage.overhead())),
+        ("db.dict.rehashing.count", 0),
         ("keys.count", bytes(usage.keys)),
         ("keys.bytes-per-key", bytes(usage.dataset.checked_div(usage.keys).unwrap_or(0))),
         ("dataset.bytes", bytes(usage.dataset)),
         ("allocator.allocated", bytes(allocator.allocated)),
         ("allocator.active", bytes(allocator.active)),
         ("allocator.resident", bytes(allocator.resident)),
+        ("allocator.muzzy", bytes(muzzy_bytes())),
         ("allocator-fragmentation.bytes", difference(allocator.active, allocator.allocated)),
         ("allocator-rss.bytes", difference(allocator.resident, allocator.active)),
         ("fragmentation.bytes", difference(rss, allocator.allocated)),

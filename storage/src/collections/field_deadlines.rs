@@ -177,6 +177,7 @@ impl HashMut<'_, '_> {
     }
 
     fn note_expired(&mut self, field: &[u8]) {
+        self.0.txn.state.touched.removed.expired_fields += 1;
         let (found, effects) = (&self.0.found, &mut self.0.txn.state.touched.effects);
         if effects.are_recorded {
             let [key, field] = [key_in(found.meta.bytes()), field].map(Bytes::copy_from_slice);

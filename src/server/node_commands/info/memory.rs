@@ -30,6 +30,7 @@ pub(super) fn fields(facts: &Facts<'_>) -> Vec<Field> {
     fields.push(field("mem_clients_normal", usage.clients));
     fields.extend(zeros(["mem_cluster_links", "mem_aof_buffer"]));
     fields.push(field("mem_allocator", "jemalloc"));
+    fields.push(field("mem_overhead_db_hashtable_rehashing", 0));
     fields.push(field("active_defrag_running", 0));
     let replicas = facts.server.shards.load().replicas();
     let to_free: u64 = replicas.iter().map(|it| it.current.load().values_to_free()).sum();
@@ -58,6 +59,7 @@ fn used(usage: &Usage) -> Vec<Field> {
         field("allocator_allocated", allocator.allocated),
         field("allocator_active", allocator.active),
         field("allocator_resident", allocator.resident),
+        field("allocator_muzzy", crate::node_commands::memory::muzzy_bytes()),
     ]
 }
 

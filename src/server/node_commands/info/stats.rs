@@ -91,15 +91,15 @@ fn traffic(metrics: &Metrics) -> Vec<Field> {
 
 fn keys(metrics: &Metrics, store: &storage::Stats) -> Vec<Field> {
     let counters = &metrics.counters;
-    let mut fields =
-        vec![field("expired_keys", store.expired), field("expired_stale_perc", "0.00")];
+    let mut fields = vec![
+        field("expired_subkeys", store.expired_fields),
+        field("expired_keys", store.expired),
+        field("expired_stale_perc", "0.00"),
+    ];
     fields.extend(zeros(["expired_time_cap_reached_count", "expire_cycle_cpu_milliseconds"]));
     fields.push(field("evicted_keys", counters.evicted_keys.since_reset()));
-    fields.extend(zeros([
-        "evicted_clients",
-        "total_eviction_exceeded_time",
-        "current_eviction_exceeded_time",
-    ]));
+    fields.extend([field("evicted_clients", 0), field("evicted_scripts", store.evicted_scripts)]);
+    fields.extend(zeros(["total_eviction_exceeded_time", "current_eviction_exceeded_time"]));
     fields.extend([
         field("keyspace_hits", counters.keyspace_hits.since_reset()),
         field("keyspace_misses", counters.keyspace_misses.since_reset()),
