@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use resp::{ReplyError, number};
 
-use super::{Command, DATABASES, Group};
+use super::{Command, Group, Handler, databases};
 
 /// The arguments of one request that have not been read yet.
 #[derive(Debug, Clone)]
@@ -15,18 +15,38 @@ pub struct Args<'a> {
     request: &'a [Bytes],
     rest: &'a [Bytes],
     is_from_script: bool,
+    has_deferred_error: bool,
+    databases: u32,
 }
 
 impl<'a> Args<'a> {
     /// The arguments of `request`, which is a call of `command`.
     pub fn new(command: &'static Command, request: &'a [Bytes]) -> Self {
         let rest = request.get(command.words()..).unwrap_or_default();
-        Self { command, request, rest, is_from_script: false }
+        Self {
+            command,
+            request,
+            rest,
+            is_from_script: false,
+            has_deferred_error: false,
+            databases: databases::MAX,
+        }
     }
 
     /// The same for a call that a script makes.
     pub fn from_script(command: &'static Command, request: &'a [Bytes]) -> Self {
         Self { is_from_script: true, ..Self::new(command, request) }
+    }
+
+    /// Sets the number of databases that the arguments may name.
+    #[doc(hidden)]
+    pub fn limit_databases(&mut self, count: u32) {
+        self.databases = count;
+    }
+
+    /// The index of a database, if it exists.
+    pub(crate) fn existing_database(&self, db: impl TryInto<u32>) -> Option<u32> {
+        db.try_into().ok().filter(|&db| db < self.databases)
     }
 
     /// Whether a script makes the call.
@@ -120,7 +140,7 @@ impl<'a> Args<'a> {
         if !(min..=max).contains(&db) {
             return Err(ReplyError::NotBetween { min, max });
         }
-        u32::try_from(db).ok().filter(|&db| db < DATABASES).ok_or(ReplyError::DbIndexOutOfRange)
+        self.existing_database(db).ok_or(ReplyError::DbIndexOutOfRange)
     }
 
     /// The next argument as a double.
@@ -155,9 +175,20 @@ impl<'a> Args<'a> {
     ) -> Result<T, ReplyError> {
         let mut rest = self.clone();
         self.rest();
-        let parsed = parse(&mut rest)?;
-        rest.finish()?;
-        Ok(parsed)
+        self.defer(parse(&mut rest).and_then(|parsed| rest.finish().map(|()| parsed)))
+    }
+
+    /// Notes a result whose error the command reports only after it has looked up the key.
+    pub(crate) fn defer<T>(&mut self, parsed: Result<T, ReplyError>) -> Result<T, ReplyError> {
+        self.has_deferred_error |= parsed.is_err();
+        parsed
+    }
+
+    /// Whether the arguments of a write parse, including those whose errors are deferred.
+    #[doc(hidden)]
+    pub fn are_valid(mut self) -> bool {
+        let Handler::Write { check, .. } = self.command.handler else { return true };
+        check(&mut self).is_ok() && !self.has_deferred_error
     }
 
     /// The next argument, left in place.

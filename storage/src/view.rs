@@ -267,6 +267,12 @@ impl<'a> View<'a> {
         self.root().space(self.db()).map_or(0, Space::keys)
     }
 
+    /// The databases that have keys, counted in the same way, in order.
+    pub fn databases(&self) -> Vec<u32> {
+        let used = self.root().spaces.iter().filter(|(_, space)| space.keys() > 0);
+        used.map(|(db, _)| *db).collect()
+    }
+
     /// Keys with a deadline in the database, counted in the same way.
     pub fn deadline_count(&self) -> u64 {
         self.root().space(self.db()).map_or(0, |space| space.deadlines)

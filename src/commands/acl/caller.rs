@@ -17,7 +17,7 @@ use crate::{Command, Result};
 /// So many different denials are kept for ACL LOG.
 const DENIALS_MAX: usize = 16;
 
-/// A user who may not do everything, and what its scripts were denied.
+/// A user whose calls are restricted by rules or renames, and what its scripts were denied.
 #[derive(Debug)]
 pub struct Caller {
     /// As it was when the request was checked.
@@ -29,28 +29,53 @@ impl Caller {
     /// None for a user who needs no checks.
     pub fn of(user: &Arc<User>) -> Option<Arc<Self>> {
         let new = || Arc::new(Self { user: Arc::clone(user), denials: Mutex::default() });
-        (!user.is_unrestricted()).then(new)
+        (!user.is_unrestricted() || !user.config.renames.is_empty()).then(new)
     }
 
-    /// What it lacks for a request, if anything.
+    /// What it lacks for a request in database 0, if anything.
     pub fn lacks(
         &self,
         command: &'static Command,
         request: &[Bytes],
         steps: &Steps,
     ) -> Result<Option<Denial>> {
-        steps.spend(self.user.check_steps(command, request))?;
-        Ok(self.user.check(command, request).err())
+        self.lacks_in(0, command, request, steps)
     }
 
-    /// Refuses a request that it may not make, and takes note of that.
+    /// The same with `db` selected.
+    pub(crate) fn lacks_in(
+        &self,
+        db: u32,
+        command: &'static Command,
+        request: &[Bytes],
+        steps: &Steps,
+    ) -> Result<Option<Denial>> {
+        if self.user.is_unrestricted() {
+            return Ok(None);
+        }
+        steps.spend(self.user.check_steps(command, request))?;
+        Ok(self.user.check_in(db, command, request).err())
+    }
+
+    /// Refuses a request that it may not make in database 0, and takes note of that.
     pub fn authorize(
         &self,
         command: &'static Command,
         request: &[Bytes],
         steps: &Steps,
     ) -> Result<()> {
-        let Some(denial) = self.lacks(command, request, steps)? else { return Ok(()) };
+        self.authorize_in(0, command, request, steps)
+    }
+
+    /// The same with `db` selected.
+    pub(crate) fn authorize_in(
+        &self,
+        db: u32,
+        command: &'static Command,
+        request: &[Bytes],
+        steps: &Steps,
+    ) -> Result<()> {
+        let Some(denial) = self.lacks_in(db, command, request, steps)? else { return Ok(()) };
         let text = denial.error(&self.user.name).to_string();
         let mut denials = self.denials.lock();
         if denials.len() < DENIALS_MAX {

@@ -8,7 +8,8 @@ use std::sync::LazyLock;
 use bytes::Bytes;
 
 use super::rule::{RuleError, one_word};
-use crate::{Category, Command};
+use super::unsupported;
+use crate::{COMPATIBILITY_LEVEL, Category, Command};
 
 /// The categories of each row by its id, a bit for each.
 static CATEGORIES: LazyLock<Vec<u64>> = LazyLock::new(|| {
@@ -32,6 +33,8 @@ enum Target {
     Command(&'static Command),
     /// Only with this first argument, which is in lower case.
     FirstArgument(&'static Command, Vec<u8>),
+    /// A name from [`unsupported`]. It covers nothing in this version.
+    Unsupported(Vec<u8>),
 }
 
 impl CommandRules {
@@ -41,7 +44,15 @@ impl CommandRules {
             *self = Self { allows_rest: allows, rules: Vec::new() };
             return Ok(());
         }
-        let target = Target::parse(name, level)?;
+        let target = match Target::parse(name, level) {
+            Err(RuleError::UnknownName) if unsupported::is_known(name) => {
+                if level < COMPATIBILITY_LEVEL {
+                    return Err(RuleError::Level);
+                }
+                Target::Unsupported(name.to_vec())
+            }
+            parsed => parsed?,
+        };
         if !allows && matches!(target, Target::FirstArgument(..)) {
             return Err(RuleError::UnknownName);
         }
@@ -53,6 +64,13 @@ impl CommandRules {
     pub fn allow(&self, command: &Command, request: &[Bytes]) -> bool {
         let last = self.rules.iter().rfind(|(_, target)| target.covers(command, request));
         last.map_or(self.allows_rest, |(allows, _)| *allows)
+    }
+
+    pub fn unsupported(&self) -> impl Iterator<Item = &[u8]> {
+        self.rules.iter().filter_map(|(_, target)| match target {
+            Target::Unsupported(name) => Some(&name[..]),
+            _ => None,
+        })
     }
 
     pub fn count(&self) -> usize {
@@ -90,7 +108,8 @@ impl Target {
 
     fn covers(&self, command: &Command, request: &[Bytes]) -> bool {
         match self {
-            Self::Category(category) => CATEGORIES[command.id] & (1 << *category as u32) != 0,
+            Self::Category(category) => is_in(command, *category),
+            Self::Unsupported(_) => false,
             // Subcommands have the ids behind that of their container.
             Self::Command(own) => (own.id..=own.id + own.subcommands.len()).contains(&command.id),
             Self::FirstArgument(own, argument) => {
@@ -104,6 +123,7 @@ impl Target {
     fn replaces(&self, earlier: &Self) -> bool {
         match (self, earlier) {
             (Self::Category(a), Self::Category(b)) => a == b,
+            (Self::Unsupported(a), Self::Unsupported(b)) => a == b,
             (Self::Command(_), Self::Command(row) | Self::FirstArgument(row, _)) => {
                 self.covers(row, &[])
             }
@@ -116,11 +136,17 @@ impl Target {
         match self {
             Self::Category(category) => format!("@{}", category.name()).into(),
             Self::Command(command) => command.name.into(),
+            Self::Unsupported(name) => name.clone(),
             Self::FirstArgument(command, argument) => {
                 [command.name.as_bytes(), b"|", argument].concat()
             }
         }
     }
+}
+
+/// Whether a command belongs to a category.
+pub(super) fn is_in(command: &Command, category: Category) -> bool {
+    CATEGORIES[command.id] & (1 << category as u32) != 0
 }
 
 /// The category of that name, in any case.

@@ -64,7 +64,8 @@ impl Credentials {
 }
 
 pub(super) fn hash(password: &[u8]) -> Vec<u8> {
-    Sha256::digest(password).iter().flat_map(|byte| format!("{byte:02x}").into_bytes()).collect()
+    let digits = |byte: &u8| [byte >> 4, byte & 15].map(|it| b"0123456789abcdef"[usize::from(it)]);
+    Sha256::digest(password).iter().flat_map(digits).collect()
 }
 
 pub(super) fn parse_hash(text: &[u8]) -> Result<Vec<u8>, RuleError> {

@@ -12,6 +12,8 @@ pub enum Denial {
     Auth,
     /// The command of this name.
     Command(&'static str),
+    /// The database with this index, or all of them (`*`).
+    Database(String),
     /// A key, with its place among those of the request.
     Key(usize, Bytes),
     /// All keys: this part of the request reaches keys that it does not name.
@@ -48,6 +50,7 @@ impl Denial {
         match self {
             Self::Auth => ("auth", b"AUTH"),
             Self::Command(name) => ("command", name.as_bytes()),
+            Self::Database(index) => ("database", index.as_bytes()),
             Self::Key(_, key) => ("key", key),
             Self::AnyKey(_) => ("key", b"*"),
             Self::Channel(_, channel) => ("channel", channel),
@@ -59,6 +62,7 @@ impl Denial {
         match self {
             Self::Auth => ReplyError::WrongPass,
             Self::Command(_) => ReplyError::NoPerm(self.explain(user)),
+            Self::Database(_) => ReplyError::NoPerm("No permissions to access database".into()),
             Self::Key(..) => ReplyError::NoPerm("No permissions to access a key".into()),
             Self::AnyKey(what) => {
                 refuse(format!("ERR {what} denied due to insufficient ACL permissions."))
@@ -71,6 +75,7 @@ impl Denial {
     pub fn error_in_exec(&self) -> ReplyError {
         let action = match self {
             Self::Auth | Self::Command(_) => "execute the command or subcommand",
+            Self::Database(_) => "access the database",
             Self::Key(..) | Self::AnyKey(_) => "touch the specified keys",
             Self::Channel(..) => "access one of the channels used as arguments",
         };

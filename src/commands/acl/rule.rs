@@ -39,6 +39,8 @@ pub(super) enum RuleError {
         "The password hash must be exactly 64 characters and contain only lowercase hexadecimal characters"
     )]
     BadHash,
+    #[error("The rule needs feature level 5; finish the upgrade or remove the rule")]
+    Level,
 }
 
 /// Makes one rule of the words from `(` to `)`. The error is the word whose parenthesis is not closed.

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use resp::Reply;
 
 use super::command_rules::CommandRules;
+use super::database_rules::DatabaseRules;
 use super::denial::Denial;
 use super::rule::{Defaults, RuleError, one_word, words};
 use crate::verbs::{AdminVerb, SessionVerb, Topic};
@@ -19,7 +20,8 @@ const RULE_STEPS: usize = 10;
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Selector {
-    commands: CommandRules,
+    pub commands: CommandRules,
+    pub databases: DatabaseRules,
     keys: Vec<(Pattern, Access)>,
     channels: Vec<Pattern>,
 }
@@ -74,6 +76,13 @@ impl Selector {
             b"nocommands" => self.apply(b"-@all", defaults)?,
             b"resetkeys" => self.keys.clear(),
             b"resetchannels" => self.channels.clear(),
+            b"alldbs" => self.databases = DatabaseRules::default(),
+            b"resetdbs" => {
+                self.databases = DatabaseRules::only(std::iter::empty(), defaults.level)?
+            }
+            [b'd', b'b', b'=', list @ ..] => {
+                self.databases = DatabaseRules::only(list.split(|it| *it == b','), defaults.level)?
+            }
             [b'~' | b'%', ..] => self.add_keys(rule)?,
             [b'&', ..] => self.add_channels(Pattern::new(one_word(&rule[1..])?))?,
             [b'+', name @ ..] => self.commands.add(true, name, defaults.level)?,
@@ -118,13 +127,22 @@ impl Selector {
     }
 
     pub fn allows_all(&self) -> bool {
-        self.commands.allow_all() && self.has_all_keys() && self.has_all_channels()
+        self.commands.allow_all()
+            && self.databases.allow_all()
+            && self.has_all_keys()
+            && self.has_all_channels()
     }
 
-    pub fn check(&self, command: &'static Command, request: &[Bytes]) -> Result<(), Denial> {
+    pub fn check(
+        &self,
+        db: u32,
+        command: &'static Command,
+        request: &[Bytes],
+    ) -> Result<(), Denial> {
         if !self.commands.allow(command, request) && !command.needs_no_auth() {
             return Err(Denial::Command(command.name));
         }
+        self.databases.check(db, command, request)?;
         if command.group == Group::PubSub && !self.has_all_channels() {
             self.check_channels(command, request)?;
         }
@@ -157,7 +175,8 @@ impl Selector {
     }
 
     pub fn allows_reading_all(&self) -> bool {
-        self.keys.iter().any(|(pattern, access)| access & READ != 0 && pattern.matches_all())
+        self.databases.allow_all()
+            && self.keys.iter().any(|(pattern, access)| access & READ != 0 && pattern.matches_all())
     }
 
     /// The patterns of keys that may be used in this way.
@@ -188,17 +207,20 @@ impl Selector {
     /// The rules that make it, whatever the defaults are.
     pub fn rules(&self) -> Vec<Vec<u8>> {
         let reset = if self.has_all_channels() { vec![] } else { vec!["resetchannels".into()] };
-        [self.key_rules(), reset, self.channel_rules(), self.commands.rules()].concat()
+        let databases = Vec::from_iter(self.databases.rule());
+        [self.key_rules(), reset, self.channel_rules(), databases, self.commands.rules()].concat()
     }
 
     /// Its fields in ACL GETUSER.
     pub fn fields(&self) -> Vec<(Reply, Reply)> {
         let field = |name, rules: Vec<Vec<u8>>| (Reply::bulk(name), Reply::bulk(rules.join(&b' ')));
-        vec![
+        let mut fields = vec![
             field("commands", self.commands.rules()),
             field("keys", self.key_rules()),
             field("channels", self.channel_rules()),
-        ]
+        ];
+        fields.extend(self.databases.rule().map(|rule| field("databases", vec![rule])));
+        fields
     }
 
     fn key_rules(&self) -> Vec<Vec<u8>> {

@@ -1,8 +1,11 @@
 //! One user: how rules change it, what it may do, and how it is printed.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use resp::Reply;
 
+use super::ClusterConfig;
 use super::credentials::{Credentials, hash, parse_hash};
 use super::denial::Denial;
 use super::rule::{Defaults, RuleError, join_selectors, one_word};
@@ -27,6 +30,9 @@ pub struct User {
     pub revision: u64,
     /// Who may log in.
     pub credentials: Credentials,
+    /// The replicated settings during this revision.
+    #[doc(hidden)]
+    pub config: Arc<ClusterConfig>,
     /// Only kept and shown: what RESTORE is given is always checked.
     skips_sanitizing: bool,
     root: Selector,
@@ -99,19 +105,36 @@ impl User {
         Ok(())
     }
 
-    /// Whether it may make a request, whose number of words is right.
+    /// Whether it may make a request, whose number of words is right, in database 0.
     ///
     /// # Errors
     /// What it lacks.
     #[inline]
     pub fn check(&self, command: &'static Command, request: &[Bytes]) -> Result<(), Denial> {
-        if self.is_unrestricted() { Ok(()) } else { self.check_selectors(command, request) }
+        self.check_in(0, command, request)
     }
 
-    fn check_selectors(&self, command: &'static Command, request: &[Bytes]) -> Result<(), Denial> {
-        self.selectors.iter().fold(self.root.check(command, request), |so_far, selector| {
+    /// The same with `db` selected.
+    #[doc(hidden)]
+    #[inline]
+    pub fn check_in(
+        &self,
+        db: u32,
+        command: &'static Command,
+        request: &[Bytes],
+    ) -> Result<(), Denial> {
+        if self.is_unrestricted() { Ok(()) } else { self.check_selectors(db, command, request) }
+    }
+
+    fn check_selectors(
+        &self,
+        db: u32,
+        command: &'static Command,
+        request: &[Bytes],
+    ) -> Result<(), Denial> {
+        self.selectors.iter().fold(self.root.check(db, command, request), |so_far, selector| {
             so_far.or_else(|denial| {
-                selector.check(command, request).map_err(|other| other.max(denial))
+                selector.check(db, command, request).map_err(|other| other.max(denial))
             })
         })
     }
@@ -137,6 +160,31 @@ impl User {
     /// Whether it may read a key, by whichever command.
     pub fn may_read(&self, key: &[u8]) -> bool {
         self.all_selectors().any(|selector| selector.allows_reading(key))
+    }
+
+    /// The same for a key in one database.
+    pub(crate) fn may_read_in(&self, db: u32, key: &[u8]) -> bool {
+        self.all_selectors().any(|it| it.databases.allow(db) && it.allows_reading(key))
+    }
+
+    /// Whether its permissions depend on the database.
+    #[doc(hidden)]
+    pub fn has_database_rules(&self) -> bool {
+        self.all_selectors().any(|selector| !selector.databases.allow_all())
+    }
+
+    /// The commands and categories in its rules that Talus does not implement.
+    #[doc(hidden)]
+    pub fn unsupported(&self) -> impl Iterator<Item = &[u8]> {
+        self.all_selectors().flat_map(|selector| selector.commands.unsupported())
+    }
+
+    /// Checks that every member of a cluster at a feature level understands its rules.
+    #[doc(hidden)]
+    pub fn check_level(&self, level: u32) -> Result<(), String> {
+        let defaults = Defaults { level, ..Defaults::STORED };
+        let parsed = Self::new(&self.name, defaults).with(&self.rules(), defaults);
+        parsed.map(drop).map_err(|error| format!("user {}: {error}", self.name.escape_ascii()))
     }
 
     /// Whether it may learn the name of any key: it may read them all, and SCAN.

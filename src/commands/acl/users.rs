@@ -10,6 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use resp::ReplyError;
 
+use super::ClusterConfig;
 use super::rule::Defaults;
 use super::user::{DEFAULT_USER, User};
 use crate::errors::refuse;
@@ -22,6 +23,12 @@ pub(super) const BYTES_MAX: usize = 1 << 20;
 pub struct Users {
     /// Rises with each change; 0 where there never was one.
     pub version: u64,
+    /// The last version that only changes of `config` have led to.
+    #[doc(hidden)]
+    pub initial_version: u64,
+    /// The replicated settings. [`Users::insert`] gives them to each user.
+    #[doc(hidden)]
+    pub config: Arc<ClusterConfig>,
     by_name: BTreeMap<Vec<u8>, Arc<User>>,
     by_revision: BTreeMap<u64, Arc<User>>,
     bytes: usize,
@@ -38,13 +45,34 @@ pub struct Change {
 
 impl Default for Users {
     fn default() -> Self {
-        let mut users = Self { version: 0, by_name: [].into(), by_revision: [].into(), bytes: 0 };
+        let mut users = Self {
+            version: 0,
+            initial_version: 0,
+            config: Arc::default(),
+            by_name: [].into(),
+            by_revision: [].into(),
+            bytes: 0,
+        };
         users.insert(User::initial());
         users
     }
 }
 
 impl Users {
+    /// Whether no user was ever changed.
+    #[doc(hidden)]
+    pub fn are_initial(&self) -> bool {
+        self.version == self.initial_version
+    }
+
+    /// The same users and revisions with other settings.
+    #[doc(hidden)]
+    pub fn with_config(&self, config: ClusterConfig) -> Self {
+        let mut users = Self { config: Arc::new(config), ..self.clone() };
+        self.iter().for_each(|user| users.insert(User::clone(user)));
+        users
+    }
+
     /// The user of that name.
     pub fn get(&self, name: &[u8]) -> Option<&Arc<User>> {
         self.by_name.get(name)
@@ -66,7 +94,8 @@ impl Users {
     }
 
     /// Adds a user, in place of one of its name.
-    pub fn insert(&mut self, user: User) {
+    pub fn insert(&mut self, mut user: User) {
+        user.config = Arc::clone(&self.config);
         self.remove(&user.name);
         self.bytes += bytes_of(&user);
         let user = Arc::new(user);

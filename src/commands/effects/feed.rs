@@ -116,7 +116,7 @@ impl Watch {
         let is_seen = |key: &Bytes| {
             let is_asked_for =
                 self.prefixes.is_empty() || self.prefixes.iter().any(|it| key.starts_with(it));
-            is_asked_for && user.is_none_or(|user| user.may_read(key))
+            is_asked_for && user.is_none_or(|user| user.may_read_in(db, key))
         };
         let keys: Vec<_> = keys_of(&request).map(|key| is_seen(key).then(|| key.clone())).collect();
         let change = |key, event, request| Some(Change { db, key, kind, event, request });

@@ -5,10 +5,11 @@
 //!          the effects of an item that has several
 //! notes    for each of those: database 1 | kind 1: 0 is none, else as in a header | length 1, event
 //! ```
-//! A request without an event is for replicas alone.
+//! A request without an event is for replicas alone. The notes have only the low byte of the database, so readers
+//! take it from SELECT.
 
 use bytes::{Bytes, BytesMut};
-use resp::{Reply, decode_replies, encode_request};
+use resp::{Reply, decode_replies, encode_request, number};
 use storage::{Effect, Fault, Kind, Record, Txn};
 
 /// The record of the entry that is being applied.
@@ -65,9 +66,10 @@ pub(super) struct Recorded {
 
 /// The effects in a record that have an event.
 pub(super) fn decode(record: &Record) -> storage::Result<Vec<Recorded>> {
-    let mut notes = &record.notes[..];
+    let (mut notes, mut db) = (&record.notes[..], 0);
     let requests = decode_replies(&record.stream).ok();
-    let all = requests.and_then(|all| all.into_iter().map(|it| recorded(it, &mut notes)).collect());
+    let all = requests
+        .and_then(|all| all.into_iter().map(|it| recorded(it, &mut notes, &mut db)).collect());
     let damaged = || Fault::Damaged {
         what: "backlog",
         detail: format!("the record of entry {}", record.index),
@@ -77,14 +79,20 @@ pub(super) fn decode(record: &Record) -> storage::Result<Vec<Recorded>> {
     Ok(all)
 }
 
-fn recorded(request: Reply, notes: &mut &[u8]) -> Option<Recorded> {
+fn recorded(request: Reply, notes: &mut &[u8], db: &mut u32) -> Option<Recorded> {
     let Reply::Array(words) = request else { return None };
     let word = |word| if let Reply::Bulk(word) = word { Some(word) } else { None };
-    let &[db, kind, len] = notes.split_off(..3)? else { return None };
+    let request: Vec<Bytes> = words.into_iter().map(word).collect::<Option<_>>()?;
+    if let [name, index] = &request[..]
+        && name == "SELECT"
+    {
+        *db = number::parse_u64(index)?.try_into().ok()?;
+    }
+    let &[_, kind, len] = notes.split_off(..3)? else { return None };
     Some(Recorded {
-        db: db.into(),
+        db: *db,
         kind: kind.checked_sub(1).and_then(|at| Kind::ALL.get(usize::from(at)).copied()),
         event: String::from_utf8(notes.split_off(..usize::from(len))?.to_vec()).ok()?,
-        request: words.into_iter().map(word).collect::<Option<_>>()?,
+        request,
     })
 }

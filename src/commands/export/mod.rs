@@ -9,7 +9,7 @@ use storage::{Header, View};
 
 use super::rdb::{self, Output};
 pub use super::rdb::{Sink, Target};
-use crate::{DATABASES, Result};
+use crate::{Result, databases};
 pub use json::json_of;
 pub(crate) use requests::{Requests, rebuild, set_field_deadline};
 
@@ -74,7 +74,7 @@ pub(super) fn for_each_key(
         })?;
         written
     };
-    for db in (0..DATABASES).filter(|db| count(views, *db, |view| view.key_count()) > 0) {
+    for db in databases::in_use(views) {
         begin(db, output);
         views.iter().try_for_each(|view| view.in_database(db, || write_keys(view, output)))?;
     }

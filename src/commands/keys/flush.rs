@@ -3,7 +3,7 @@
 use resp::{Reply, ReplyError};
 use storage::Txn;
 
-use crate::{Args, DATABASES, Parse, Result, Write};
+use crate::{Args, Parse, Result, Write};
 
 /// FLUSHDB [ASYNC | SYNC]
 pub(super) struct FlushDb;
@@ -57,8 +57,7 @@ impl Parse for SwapDb {
     fn parse(args: &mut Args<'_>) -> Result<Self, ReplyError> {
         let first = args.integer_or(ReplyError::InvalidFirstDbIndex)?;
         let second = args.integer_or(ReplyError::InvalidSecondDbIndex)?;
-        let in_range = |db: i64| u32::try_from(db).ok().filter(|&db| db < DATABASES);
-        match (in_range(first), in_range(second)) {
+        match (args.existing_database(first), args.existing_database(second)) {
             (Some(first), Some(second)) => Ok(Self { databases: [first, second] }),
             _ => Err(ReplyError::DbIndexOutOfRange),
         }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use resp::{ReplyError, number};
 
 use crate::errors::refuse;
-use crate::{AdminVerb, Args, DATABASES};
+use crate::{AdminVerb, Args};
 
 /// How many keys PKPATTERNMATCHDEL deletes unless told otherwise.
 const DELETED: i64 = 100;
@@ -60,7 +60,7 @@ pub(super) fn purge_log(args: &mut Args<'_>) -> Result<AdminVerb, ReplyError> {
 fn check_databases(args: &mut Args<'_>) -> Result<(), ReplyError> {
     let Ok(list) = args.next() else { return Ok(()) };
     let number = |name: &[u8]| number::parse_u64(name.strip_prefix(b"db")?);
-    let exists = |name: &[u8]| number(name).is_some_and(|db| db < u64::from(DATABASES));
+    let exists = |name: &[u8]| number(name).is_some_and(|db| args.existing_database(db).is_some());
     let all_exist = list.split(|byte| *byte == b',').all(exists);
     if all_exist { Ok(()) } else { Err(refuse("ERR invalid DB")) }
 }

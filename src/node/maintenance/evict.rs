@@ -20,7 +20,6 @@ use storage::{Header, SLOTS, Store, Usage, View, slot_of_cursor};
 
 use talus_base::config::Config;
 use talus_base::config::value::EvictionPolicy as Policy;
-use talus_commands::DATABASES;
 use talus_server::shards::survey::Seen;
 use talus_server::{Replica, Server, Shards};
 
@@ -170,10 +169,11 @@ fn sample(
 ) -> storage::Result<(Vec<Candidate>, Cursors)> {
     store.drain()?;
     let snapshot = store.snapshot()?;
-    let views = || (0..DATABASES).map(|db| snapshot.view(db, now));
+    let databases = snapshot.view(0, now).databases();
+    let views = || databases.iter().map(|db| snapshot.view(*db, now));
     let all: u64 = views().map(|view| view.key_count()).sum();
     let mut found = Vec::new();
-    for view in views().filter(|view| view.key_count() > 0) {
+    for view in views() {
         let share = (SAMPLE_KEYS.min(all) * view.key_count()).div_ceil(all);
         found.extend(next_keys(
             &view,

@@ -22,6 +22,7 @@ impl Server {
         login: Option<[&[u8]; 2]>,
         request: &[Bytes],
     ) -> Result<Client, ReplyError> {
+        self.access().check_seeded()?;
         let client = Client::passing(address);
         if let Some(login) = login {
             client.login.begin(self.vouch(address, login, request, true).await?);
@@ -30,6 +31,7 @@ impl Server {
             if self.requires_password() {
                 return Err(ReplyError::WrongPass);
             }
+            client.login.begin(Arc::clone(self.users().default_user()));
         }
         self.recheck(&client, request).map(|_| client)
     }

@@ -18,6 +18,15 @@ use talus_commands::{Args, Command, Handler, SessionVerb};
 const CATCH_UP_MAX: Duration = Duration::from_secs(1);
 
 impl Connection {
+    /// The command that a request names, according to the latest renames at this node.
+    #[inline]
+    pub(crate) fn find_command(&self, request: &[Bytes]) -> Result<&'static Command, ReplyError> {
+        match self.server.access().is_current(&self.client) {
+            true => self.session.user().config.renames.find(request),
+            false => self.server.access().users().config.renames.find(request),
+        }
+    }
+
     /// Plans a request that may log in, or that is the first since users have changed.
     pub(crate) async fn plan_by_latest_user(
         &mut self,
@@ -45,7 +54,11 @@ impl Connection {
             }
             None => return session.refuse(ReplyError::NoAuth),
         }
-        let plan = session.plan(command, request, &**server);
+        // The renames may have changed since the command was looked up.
+        let plan = match session.user().config.renames.find(&request) {
+            Ok(latest) if latest.id == command.id => session.plan(command, request, &**server),
+            _ => session.refuse(ReplyError::unknown_command(&request)),
+        };
         if has_latest_users {
             client.login.confirm();
         }

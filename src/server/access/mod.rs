@@ -16,10 +16,11 @@ mod recheck;
 mod throttle;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use resp::ReplyError;
 use tokio::sync::{Mutex, watch};
 use tokio::task::coop;
 
@@ -30,7 +31,7 @@ use denials::Denials;
 pub use guest::Guest;
 use talus_base::config::Live;
 use talus_base::telemetry::Metrics;
-use talus_commands::acl::{Caller, Context, Denial, User, Users};
+use talus_commands::acl::{Caller, ClusterConfig, Context, Denial, Renames, User, Users};
 use throttle::Throttle;
 
 /// Changes of users are flushed to the store's files no more often.
@@ -42,7 +43,12 @@ pub struct Access {
     telemetry: Arc<Metrics>,
     users: ArcSwap<Users>,
     /// The highest version that a replica has told in this life. Each shard has a copy, and any may be the newest here.
-    version: parking_lot::Mutex<Option<u64>>,
+    /// The database count breaks ties, because an offline import raises it at version 0.
+    version: parking_lot::Mutex<Option<(u64, u32)>>,
+    /// The renames in this node's configuration. They apply here until the cluster stores some.
+    pub(crate) own_renames: Renames,
+    /// Whether the configured users and renames may not be in effect yet.
+    is_seeding: AtomicBool,
     /// How often they were replaced: all that a request has to look at.
     generation: AtomicU64,
     replaced: watch::Sender<()>,
@@ -58,7 +64,13 @@ pub struct Access {
 impl Access {
     /// With the users of a new cluster.
     pub fn new(config: Live, telemetry: Arc<Metrics>) -> Self {
+        let server = &config.config().server;
+        // Invalid directives have already stopped the startup.
+        let own_renames = Renames::parse(&server.renamed_commands.0).unwrap_or_default();
+        let has_users = !server.acl_file.is_empty() || !server.users.0.is_empty();
         Self {
+            is_seeding: AtomicBool::new(has_users || !own_renames.is_empty()),
+            own_renames,
             config,
             telemetry,
             users: ArcSwap::default(),
@@ -80,11 +92,31 @@ impl Access {
     /// Takes over the users of a keyspace, unless it has had them or later ones.
     pub fn replace(&self, users: Arc<Users>) {
         let mut version = self.version.lock();
-        if *version < Some(users.version) {
-            *version = Some(users.version);
-            self.users.store(users);
+        let offered = Some((users.version, users.config.databases()));
+        if *version < offered {
+            *version = offered;
+            self.users.store(self.with_own_renames(users));
             self.announce();
         }
+    }
+
+    fn with_own_renames(&self, users: Arc<Users>) -> Arc<Users> {
+        if users.config.has_stored_renames || self.own_renames.is_empty() {
+            return users;
+        }
+        Arc::new(
+            users.with_config(ClusterConfig { renames: self.own_renames.clone(), ..*users.config }),
+        )
+    }
+
+    /// Refuses data access over HTTP while the Redis ports still wait for the configured users and renames.
+    fn check_seeded(&self) -> Result<(), ReplyError> {
+        if self.is_seeding.load(Ordering::Acquire) { Err(ReplyError::Loading) } else { Ok(()) }
+    }
+
+    /// Ends that wait.
+    pub(crate) fn end_seeding(&self) {
+        self.is_seeding.store(false, Ordering::Release);
     }
 
     /// The next users are taken over in any case.
@@ -116,7 +148,9 @@ impl Access {
                 self.throttle.note_failure(client.address().ip(), user);
             }
             Denial::Command(_) => counters.commands_denied.increment(),
-            Denial::Key(..) | Denial::AnyKey(_) => counters.keys_denied.increment(),
+            Denial::Database(_) | Denial::Key(..) | Denial::AnyKey(_) => {
+                counters.keys_denied.increment()
+            }
             Denial::Channel(..) => counters.channels_denied.increment(),
         }
         let entries_max = self.config.now().log.denials_max as usize;

@@ -18,6 +18,7 @@ use resp::{Reply, ReplyError};
 use crate::{Client, Server, read};
 use talus_base::config::Consistency;
 use talus_commands::acl::{Context, User};
+use talus_commands::selects;
 use talus_replication::keyspace::users::is_outdated;
 
 /// So often writes are sent again while their user keeps changing; then the client is told to try again.
@@ -51,7 +52,7 @@ impl Server {
         consistency: Consistency,
     ) -> Result<Arc<User>, ReplyError> {
         let user = self.user_at(client, consistency)?;
-        self.check(client, &user, request, Context::TopLevel).map(|()| user)
+        self.check(client, &user, client.db(), request, Context::TopLevel).map(|()| user)
     }
 
     /// The same for all requests of an item.
@@ -77,10 +78,17 @@ impl Server {
         &self,
         client: &Client,
         user: &User,
+        db: u32,
         request: &[Bytes],
         context: Context,
     ) -> Result<(), ReplyError> {
-        user.check(talus_commands::find(request)?, request).map_err(|denial| {
+        let command = talus_commands::find(request)?;
+        // The login still has the renames under which the request was accepted.
+        if !user.config.renames.agree_on(&client.login.user().config.renames, command) {
+            return Err(ReplyError::unknown_command(request));
+        }
+        user.config.check_selected(db, command)?;
+        user.check_in(db, command, request).map_err(|denial| {
             self.access().note_denial(client, &user.name, &denial, context);
             denial.error(&user.name)
         })
@@ -88,8 +96,12 @@ impl Server {
 
     fn check_item(&self, client: &Client, user: &User, item: &Item) -> Result<(), ReplyError> {
         let context = if item.transaction { Context::Multi } else { Context::TopLevel };
-        let mut requests = item.requests.iter().filter(|_| item.user != user.revision);
-        requests.try_for_each(|request| self.check(client, user, &request.args, context))
+        let mut db = item.db;
+        for request in item.requests.iter().filter(|_| item.user != user.revision) {
+            self.check(client, user, db, &request.args, context)?;
+            db = selects(talus_commands::find(&request.args)?, &request.args).unwrap_or(db);
+        }
+        Ok(())
     }
 
     /// Takes the replies of the log to a client's writes, and sees to those that were outdated.
@@ -147,7 +159,7 @@ impl Server {
             }
         }
         if !allowed.is_empty() {
-            let answers = shards.write(&allowed, None).await;
+            let answers = shards.write_for(client, &allowed, None).await;
             places.iter().zip(answers).for_each(|(at, reply)| replies[*at] = reply);
         }
         places

@@ -95,7 +95,8 @@ pub async fn monitor(server: &Arc<Server>, client: &Arc<Client>) -> Reply {
 /// Shows the request of a client that is about to be carried out; before EXEC, those of its transaction.
 pub fn show(server: &Server, client: &Client, mut db: u32, plan: &Plan, other: Option<&Finished>) {
     let mut show = |command: &'static Command, request: &[Bytes]| {
-        db = selects(command, request).unwrap_or(db);
+        let exists = |db: &u32| *db < server.access().users().config.databases();
+        db = selects(command, request).filter(exists).unwrap_or(db);
         if !command.categories().any(|category| category == Category::Admin) {
             show_everywhere(server, line::write(db, client.address(), request));
         }

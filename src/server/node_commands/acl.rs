@@ -43,7 +43,7 @@ pub async fn acl(server: &Server, client: &Client, verb: AclVerb) -> Result<Repl
         AclVerb::List => call("list").list(|user| as_here(server, user).line()).await?,
         AclVerb::Users => call("users").list(|user| user.name.clone()).await?,
         AclVerb::DryRun(name, request) => {
-            dry_run(&*call("dryrun").users().await?, &name, &request)?
+            dry_run(&*call("dryrun").users().await?, &name, client.db(), &request)?
         }
         AclVerb::WhoAmI => Reply::bulk(client.login.user().name.clone()),
         AclVerb::GenPass(bits) => generate_password(bits),
@@ -116,14 +116,17 @@ fn as_here(server: &Server, user: &User) -> User {
     shown
 }
 
-fn dry_run(users: &Users, name: &[u8], request: &[Bytes]) -> Result<Reply, ReplyError> {
+fn dry_run(users: &Users, name: &[u8], db: u32, request: &[Bytes]) -> Result<Reply, ReplyError> {
     let not_found = |what: &str, name: &[u8]| {
         ReplyError::Raw(format!("ERR {what} '{}' not found", String::from_utf8_lossy(name)))
     };
     let user = users.get(name).ok_or_else(|| not_found("User", name))?;
-    let command = talus_commands::find(request).map_err(|_| not_found("Command", &request[0]))?;
+    let command =
+        users.config.renames.find(request).map_err(|_| not_found("Command", &request[0]))?;
     command.check_arity(request)?;
-    Ok(user.check(command, request).map_or_else(|it| Reply::bulk(it.explain(name)), |()| Reply::OK))
+    Ok(user
+        .check_in(db, command, request)
+        .map_or_else(|it| Reply::bulk(it.explain(name)), |()| Reply::OK))
 }
 
 /// `rand`'s generator is a cryptographic one, seeded by the operating system.

@@ -1,30 +1,21 @@
 //! The ACL file of this node: ACL LOAD, ACL SAVE, and the first users of a cluster.
-//!
-//! The log has the users, not the file. At a start it counts only if the cluster never had any: otherwise the restart
-//! of one node would undo changes on all.
 
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
-use resp::{Reply, ReplyError};
+use resp::ReplyError;
 use tokio::task::spawn_blocking;
 
-use crate::Server;
-use crate::session::Gatekeeper;
 use talus_base::config::Live;
+use talus_base::config::text::decode;
 use talus_base::config::value::Channels;
 use talus_commands::acl::{Defaults, User, Users, file};
 use talus_commands::feature_level;
-use talus_replication::keyspace::users::{change_request, is_outdated};
 
-/// Between attempts to give a cluster its first users.
-const PAUSE: Duration = Duration::from_secs(1);
-
-type Loaded = BTreeMap<Vec<u8>, User>;
+pub(super) type Loaded = BTreeMap<Vec<u8>, User>;
 
 pub(super) struct AclFile(PathBuf);
 
@@ -60,7 +51,7 @@ impl AclFile {
     fn parse(&self, defaults: Defaults) -> Result<Loaded, String> {
         let path = self.0.display();
         let text = self.read().map_err(|error| format!("{path}: {error}"))?;
-        file::parse(&text, defaults).map_err(|why| format!("{path}:{why}"))
+        file::parse(&decode(&text), defaults).map_err(|why| format!("{path}:{why}"))
     }
 
     fn read(&self) -> io::Result<Vec<u8>> {
@@ -79,38 +70,19 @@ pub(super) fn defaults(config: &Live, level: u32) -> Defaults {
     Defaults { all_channels: config.now().server.acl_channels == Channels::All, level }
 }
 
-/// The users that the ACL file has when the node starts, if there is one.
-pub struct FirstUsers(Option<Loaded>);
-
-impl FirstUsers {
-    /// Reads the file.
-    ///
-    /// # Errors
-    /// Where it is wrong.
-    pub fn read(config: &Live) -> Result<Self, String> {
-        let parse = |file: AclFile| file.parse(defaults(config, feature_level()));
-        AclFile::configured(config).map(parse).transpose().map(Self)
-    }
-
-    /// Returns when this node has them, or others of its cluster. No client may be let in before.
-    pub async fn install(self, server: &Server) {
-        let (Some(loaded), none) = (self.0, Users::default()) else { return };
-        while server.users().version == 0 {
-            let request = change_request(&none, none.plan_replace(&loaded));
-            let reply = server.carry_out(request).await;
-            if let Reply::Error(error) = &reply
-                && !is_outdated(&reply)
-            {
-                tracing::warn!(%error, "clients are blocked until the users in server.acl_file are committed to the \
-                     log");
-                tokio::time::sleep(PAUSE).await;
-            }
-            server.catch_up_with_users().await;
-        }
-        if !server.users().plan_replace(&loaded).is_empty() {
-            tracing::warn!(
-                "the active users differ from server.acl_file; see ACL LOAD and ACL SAVE"
-            );
-        }
+/// The users of the ACL file or of the `user` directives, if this node has either.
+pub(super) fn configured_users(config: &Live) -> Result<Option<Loaded>, String> {
+    let (defaults, server) = (defaults(config, feature_level()), &config.config().server);
+    match AclFile::configured(config) {
+        Some(_) if !server.users.0.is_empty() => Err(
+            "user (server.users) and aclfile (server.acl_file) cannot be combined; move the users \
+                 into the ACL file"
+                .into(),
+        ),
+        Some(file) => file.parse(defaults).map(Some),
+        None if server.users.0.is_empty() => Ok(None),
+        None => file::parse_directives(&server.users.0, defaults)
+            .map(Some)
+            .map_err(|why| format!("user (server.users), directive {why}")),
     }
 }

@@ -30,6 +30,7 @@ pub(super) mod process;
 mod pubsub;
 mod replication;
 mod scripts;
+mod seeding;
 mod sentinel;
 mod slowlog;
 mod store;
@@ -46,12 +47,13 @@ use crate::read::consistency;
 use crate::session::{Door, Gatekeeper};
 use talus_commands::verbs::AdminVerb;
 
-pub use acl_file::FirstUsers;
 pub use blocked::{Blocked, Unblock, Waiting, unblocked};
 pub use config::reload_settings;
+pub(crate) use masters::{is_scoped, scope_of};
 pub use memory::{Allocator, MemoryMarks};
 pub use persistence::{Saves, save_at_points};
 pub use scripts::RunningScripts;
+pub use seeding::FirstUsers;
 pub use sentinel::announce_changes;
 pub use slowlog::{SlowLog, redacted};
 
@@ -98,7 +100,7 @@ pub async fn carry_out(server: &Arc<Server>, client: &Arc<Client>, verb: AdminVe
         Verb::BgSave => persistence::background_save(server),
         Verb::BgRewriteAof => persistence::rewrite_log(server),
         Verb::Shutdown(how) => persistence::shut_down(server, how).await,
-        Verb::Cluster(verb) => cluster::cluster(server, verb).await,
+        Verb::Cluster(verb) => cluster::cluster(server, client, verb).await,
         Verb::Sentinel(verb) => sentinel::sentinel(server, verb).await.into(),
         Verb::TalusMembers => members::members(server),
         Verb::Changes(watch) => feed::changes(server, client, watch).await,

@@ -11,6 +11,7 @@ mod transaction;
 mod user;
 mod verbs;
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -224,9 +225,14 @@ impl Session {
     pub fn plan(
         &mut self,
         command: &'static Command,
-        request: Request,
+        mut request: Request,
         gate: &dyn Gatekeeper,
     ) -> Plan {
+        match self.user.config.renames.restore(u32::MAX, &request) {
+            Ok(Cow::Borrowed(_)) => {}
+            Ok(Cow::Owned(restored)) => request = restored,
+            Err(unknown) => return self.refuse(unknown),
+        }
         if let Err(error) = self.admit(command, &request, gate) {
             self.finished =
                 Some(Finished { command, request, ending: Ending::Rejected, begun: None });
@@ -252,7 +258,10 @@ impl Session {
             return Err(ReplyError::NoAuth);
         }
         let context = if self.transaction.is_some() { Context::Multi } else { Context::TopLevel };
-        self.authorize(command, request, context, gate).map_err(|it| it.error(&self.user.name))?;
+        let db = self.transaction.as_ref().and_then(Transaction::db).unwrap_or(self.db);
+        self.user.config.check_selected(db, command)?;
+        self.authorize(db, command, request, context, gate)
+            .map_err(|it| it.error(&self.user.name))?;
         if self.is_listening() && !command.is_for_subscribers() {
             return Err(ReplyError::SubscribedOnly(command.name.to_owned()));
         }
@@ -307,6 +316,7 @@ impl Session {
         // What joins a run is timed with that.
         let begun = (!command.is_read() && !command.is_write()).then(now);
         let args = &mut Args::new(command, &request);
+        args.limit_databases(self.user.config.databases());
         let planned = match command.handler {
             _ if let Some(wait) = command.wait_of(&request) => {
                 match command.is_write() && self.numbering.is_on() {
@@ -375,7 +385,9 @@ impl Session {
 
     /// Plans a step of a transaction that the log did not run.
     pub fn plan_local(&mut self, step: &LocalStep, gate: &dyn Gatekeeper) -> Plan {
-        if let Err(denial) = self.authorize(step.command, &step.request, Context::Multi, gate) {
+        if let Err(denial) =
+            self.authorize(self.client.db(), step.command, &step.request, Context::Multi, gate)
+        {
             return Plan::Reply(Reply::Error(denial.error_in_exec()));
         }
         let exec = self.finished.take();

@@ -19,6 +19,7 @@ pub struct Transaction {
     bytes: usize,
     /// A request was refused, so EXEC will be.
     spoiled: bool,
+    db: Option<u32>,
 }
 
 /// One step of a transaction that the node answers by itself.
@@ -53,6 +54,11 @@ impl Transaction {
     /// How many requests are queued.
     pub fn len(&self) -> usize {
         self.queue.len()
+    }
+
+    /// The database of the last valid SELECT in the queue.
+    pub fn db(&self) -> Option<u32> {
+        self.db
     }
 
     /// Queues a request, unless EXEC will be refused anyway.
@@ -110,10 +116,16 @@ impl Session {
         request: Request,
         bytes_max: usize,
     ) -> Result<Plan, ReplyError> {
+        let selected = self.selects(command, &request);
         if let Some(transaction) = &mut self.transaction {
+            transaction.db = selected.or(transaction.db);
             transaction.push(command, request, bytes_max)?;
         }
         Ok(Plan::Reply(Reply::Simple("QUEUED".into())))
+    }
+
+    fn selects(&self, command: &'static Command, request: &[Bytes]) -> Option<u32> {
+        selects(command, request).filter(|db| *db < self.user.config.databases())
     }
 
     pub(super) fn discard(&mut self) -> Result<Plan, ReplyError> {
@@ -139,8 +151,8 @@ impl Session {
         let mut requests = Vec::new();
         for (at, (command, request)) in transaction.queue.into_iter().enumerate() {
             // The user may have lost a permission since. Then the node answers, with a refusal.
-            let is_denied = self.user.check(command, &request).is_err();
-            if let Some(db) = selects(command, &request).filter(|_| !is_denied) {
+            let is_denied = self.user.check_in(exec.db_after, command, &request).is_err();
+            if let Some(db) = self.selects(command, &request).filter(|_| !is_denied) {
                 exec.db_after = db;
             } else if is_denied || is_local(command) {
                 exec.locals.push(LocalStep { at, command, request });

@@ -17,6 +17,12 @@ impl Session {
 
     /// Goes on with what its user is in a later generation.
     pub fn update_user(&mut self, user: Arc<User>, generation: u64) {
+        // EXEC cannot check queued requests again if their names or databases may have become invalid.
+        let invalidates_queue = user.revision != self.user.revision
+            && (user.config != self.user.config || user.has_database_rules());
+        if invalidates_queue && let Some(transaction) = &mut self.transaction {
+            transaction.spoil(&ReplyError::OutdatedUser);
+        }
         self.client.login.update(Arc::clone(&user), generation);
         self.user = user;
     }
@@ -61,6 +67,7 @@ impl Session {
     /// Whether its user may make a request. If not, the node takes note.
     pub(super) fn authorize(
         &self,
+        db: u32,
         command: &'static Command,
         request: &[Bytes],
         context: Context,
@@ -68,6 +75,6 @@ impl Session {
     ) -> Result<(), Denial> {
         let note =
             |denial: &Denial| gate.note_denial(&self.client, &self.user.name, denial, context);
-        self.user.check(command, request).inspect_err(note)
+        self.user.check_in(db, command, request).inspect_err(note)
     }
 }
