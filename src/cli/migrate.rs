@@ -8,11 +8,12 @@ use serde_json::{Value, json};
 use ureq::http::Method;
 
 use super::cluster::Remote;
-use super::import::endpoint;
+use super::import::{Backends, endpoint};
 use super::{progress, say};
 use talus_admin::Done;
 use talus_admin::failure::Failure;
-use talus_migrate::{Connection, Cutover, Phase, Source, Status, verify};
+use talus_migrate::dataset::Purpose;
+use talus_migrate::{Cutover, Phase, Source, Status, verify};
 
 const PATH: &str = "/v1/migration";
 
@@ -61,9 +62,11 @@ enum Verb {
         /// Server to compare with, in the same URL format [default: the cluster at --url]
         #[arg(value_name = "URL")]
         target: Option<String>,
-        /// Compare only this many keys per database on each side
+        /// Compare only this many keys per database and master on each side
         #[arg(long, value_name = "COUNT", value_parser = RangedU64ValueParser::<usize>::new().range(1..))]
         sample: Option<usize>,
+        #[command(flatten)]
+        backends: Backends,
     },
 }
 
@@ -87,8 +90,8 @@ impl Migrate {
                 self.act(Method::POST, &format!("{PATH}/cutover"), Some(json!(how)))
             }
             Verb::Abort => self.act(Method::DELETE, PATH, None),
-            Verb::Verify { source, target, sample } => {
-                self.verify(source, target.as_deref(), *sample)
+            Verb::Verify { source, target, sample, backends } => {
+                self.verify(source, target.as_deref(), *sample, backends)
             }
         }
     }
@@ -115,9 +118,11 @@ impl Migrate {
         source: &str,
         target: Option<&str>,
         sample: Option<usize>,
+        backends: &Backends,
     ) -> Result<ExitCode, Failure> {
         let target = target.map_or_else(|| self.remote.endpoint(), endpoint)?;
-        let (source, target) = (Connection::open(&endpoint(source)?)?, Connection::open(&target)?);
+        let source = backends.discover(&endpoint(source)?, Purpose::Compare)?;
+        let target = backends.discover(&target, Purpose::Compare)?;
         let counter = progress::keys();
         let found = verify::compare(source, target, sample, move |keys| counter.set_position(keys));
         let verify::Comparison { keys, differences } = found?;

@@ -12,7 +12,7 @@ use url::Url;
 use utoipa::ToSchema;
 
 use talus_base::config::address::join_host_port;
-use talus_base::tls::{certificates, provider};
+use talus_base::tls::{certificates, own_certificates, provider};
 
 /// A server that speaks Redis's protocol.
 // It is not `Debug`, and is displayed without its secrets.
@@ -75,7 +75,8 @@ impl Endpoint {
                         .into(),
                 ),
             };
-        let text = std::fs::read_to_string(file).map_err(|error| format!("{file}: {error}"))?;
+        let text = talus_base::config::text::read_to_string(file)
+            .map_err(|error| format!("{file}: {error}"))?;
         *field = Some(text.trim().to_owned());
         Ok(())
     }
@@ -94,7 +95,7 @@ impl Endpoint {
         let Some(cert) = &self.cert else { return Ok(Arc::new(config.with_no_client_auth())) };
         let key = PrivateKeyDer::from_pem_slice(self.key.as_deref().unwrap_or(cert).as_bytes());
         let key = key.map_err(|_| "no private key in PEM without a passphrase")?;
-        Ok(Arc::new(config.with_client_auth_cert(certificates(cert.as_bytes())?, key)?))
+        Ok(Arc::new(config.with_client_auth_cert(own_certificates(cert.as_bytes())?, key)?))
     }
 }
 

@@ -6,7 +6,7 @@
 //! SCAN ─────────────────────┘
 //! PSYNC → records, then commands → follow → the log, with the offset that they reach
 //! ```
-//! All of it blocks, and runs in the command line; `follow` alone on a thread of the leader. `verify` reads two servers
+//! All of it blocks, and runs in the command line; `follow` alone on threads of the leader. `verify` reads two servers
 //! as `scan` reads one.
 //!
 //! Invariants
@@ -24,10 +24,16 @@ macro_rules! request {
 pub mod aof;
 mod commands;
 mod connection;
+mod credentials;
+pub mod dataset;
 mod endpoint;
 pub mod follow;
 mod import;
+pub mod input;
 mod local;
+mod omissions;
+mod pika;
+mod plan;
 mod progress;
 mod remote;
 mod requests;
@@ -36,6 +42,7 @@ mod server;
 pub mod source;
 #[cfg(test)]
 mod tests;
+pub mod topology;
 mod values;
 pub mod verify;
 
@@ -46,11 +53,16 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+#[doc(hidden)]
+pub use commands::Commands;
 pub use connection::Connection;
+pub use credentials::Keyring;
 pub use endpoint::Endpoint;
 pub use import::{DryRun, Import, OnConflict, Report, Selection, Target, Throttle};
 pub use local::Local;
-pub use progress::{Cutover, Phase, Progress, Source, Status};
+pub use omissions::Omissions;
+pub use plan::{Cluster, Plan, Stage};
+pub use progress::{Cutover, Phase, Progress, Source, Status, Stream};
 pub use remote::Remote;
 
 /// What can be a word of a request.

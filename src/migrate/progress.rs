@@ -7,14 +7,15 @@ use serde::{Deserialize, Serialize};
 use storage::View;
 use utoipa::ToSchema;
 
-use super::{Endpoint, Tally};
+use super::{Endpoint, Plan, Tally};
 use talus_commands::follow;
 
 /// The source of a live migration.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Source {
-    /// A Redis or Valkey server. The user needs PSYNC, REPLCONF, INFO, TIME and, to cut over, CONFIG.
+    /// A Redis or Valkey server, or any node of a cluster. The user needs PSYNC, REPLCONF, INFO, TIME and, to cut over,
+    /// CONFIG; in a cluster also CLUSTER NODES and FUNCTION LIST.
     pub server: Endpoint,
     /// Count and skip unsupported commands. Otherwise the first one stops the migration.
     #[serde(default)]
@@ -26,10 +27,20 @@ pub struct Source {
 pub struct Progress {
     /// Drawn when the migration begins.
     pub id: u64,
-    /// Drawn when a copy begins, and again when it is whole. While it stays, the data only gets newer.
+    /// Drawn when a stream loses or completes its copy, or stops. While it stays, the data only gets newer.
     pub epoch: u64,
     /// Drawn for every step, so that no two records are the same.
     pub step: u64,
+    /// Flattened, so that the record of a single stream has the format of feature level 4.
+    #[serde(flatten)]
+    first: Stream,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    others: Vec<Stream>,
+}
+
+/// The replication state of one master.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stream {
     /// That of the source's history, once the data is a whole copy of some point in it.
     pub replication_id: Option<String>,
     /// The replication offset of that point.
@@ -49,13 +60,19 @@ pub struct Progress {
 }
 
 impl Progress {
+    /// The first record of a migration from this number of masters.
+    pub fn new(masters: usize) -> Self {
+        let others = vec![Stream::default(); masters.saturating_sub(1)];
+        Self { id: rand::random(), epoch: rand::random(), others, ..Self::default() }
+    }
+
     /// The migration that runs in a state.
-    pub fn load(view: &View<'_>) -> io::Result<Option<(Source, Self)>> {
+    pub fn load(view: &View<'_>) -> io::Result<Option<(Plan, Self)>> {
         let Some((source, row)) = follow::rows(view).map_err(io::Error::other)? else {
             return Ok(None);
         };
         let json = row.splitn(3, |byte| *byte == b' ').last().unwrap_or_default();
-        Ok(Some((serde_json::from_slice(&source)?, serde_json::from_slice(json)?)))
+        Ok(Some((Plan::parse(source)?, serde_json::from_slice(json)?)))
     }
 
     /// How the rows of all records of this epoch begin.
@@ -73,10 +90,56 @@ impl Progress {
         [&self.of_step()[..], &serde_json::to_vec(self).expect("it is plain data")].concat().into()
     }
 
+    /// One stream for each master, in the order of their slots.
+    pub fn streams(&self) -> impl Iterator<Item = &Stream> {
+        std::iter::once(&self.first).chain(&self.others)
+    }
+
+    pub(crate) fn stream_mut(&mut self, index: usize) -> &mut Stream {
+        if index == 0 { &mut self.first } else { &mut self.others[index - 1] }
+    }
+
+    /// The record that follows this one when a stream changes.
+    pub(crate) fn next(&self, index: usize, change: impl FnOnce(&mut Stream)) -> Self {
+        let mut next = Self { step: rand::random(), ..self.clone() };
+        let stream = next.stream_mut(index);
+        let before = (stream.replication_id.is_some(), stream.has_stopped);
+        change(stream);
+        if before != (stream.replication_id.is_some(), stream.has_stopped) {
+            next.epoch = rand::random();
+        }
+        next
+    }
+
+    /// The sum of the applied offsets; none unless every stream has a complete copy.
+    pub fn offset(&self) -> Option<u64> {
+        self.streams().try_fold(0, |sum: u64, stream| {
+            stream.replication_id.as_ref().map(|_| sum.saturating_add(stream.offset))
+        })
+    }
+
+    /// Whether a permanent problem has stopped the migration.
+    pub fn has_stopped(&self) -> bool {
+        self.streams().any(|stream| stream.has_stopped)
+    }
+
+    /// The permanent problem, or else the first transient one.
+    pub fn problem(&self) -> Option<&str> {
+        let stopped = self.streams().filter(|stream| stream.has_stopped);
+        stopped.chain(self.streams()).find_map(|stream| stream.problem.as_deref())
+    }
+
+    /// The data that any stream has skipped.
+    pub fn left_out(&self) -> Tally {
+        let mut all = Tally::default();
+        self.streams().for_each(|stream| all.add(stream.left_out.clone()));
+        all
+    }
+
     /// The current phase.
     pub fn phase(&self) -> Phase {
-        match self.replication_id {
-            _ if self.has_stopped => Phase::Stopped,
+        match self.offset() {
+            _ if self.has_stopped() => Phase::Stopped,
             Some(_) => Phase::Following,
             None => Phase::Copying,
         }
@@ -94,7 +157,7 @@ pub enum Phase {
     Copying,
     /// The initial copy is complete, and the cluster applies the source's changes.
     Following,
-    /// The source sent data or a command that the cluster cannot apply.
+    /// The source sent data or a command that the cluster cannot apply, or it was resharded.
     Stopped,
 }
 
@@ -105,13 +168,13 @@ pub struct Status {
     pub phase: Phase,
     /// The address of the source.
     pub source: Option<String>,
-    /// Full copies started. A new one starts whenever the source's backlog is too short to resume.
+    /// The most full copies started from one master. A new one starts whenever its backlog is too short to resume.
     pub copies: u64,
     /// Keys received so far in the latest full copy.
     pub keys_copied: u64,
     /// The number of keys on the source, if it is reachable.
     pub keys_at_source: Option<u64>,
-    /// The source's replication offset that the cluster has applied.
+    /// The source's replication offset that the cluster has applied, summed over all masters.
     pub offset: Option<u64>,
     /// Replication lag in bytes, if the source is reachable.
     pub lag_bytes: Option<u64>,

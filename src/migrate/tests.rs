@@ -1,10 +1,10 @@
 //! Files that no server here can write, damaged ones, and the steps of a migration without a server.
 
-use std::cell::{Cell, RefCell};
 use std::io::{self, BufReader, ErrorKind, Write};
 use std::net::TcpListener;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use resp::Reply;
@@ -79,7 +79,8 @@ fn the_newest_forms_are_read_or_named() {
     let records = read(&newest()).unwrap();
     let left_out = Vec::from_iter(records.iter().filter_map(import::left_out));
     let module = "\"m\" in db 0: the type TSDB-TYPE (version 6) is not known here";
-    assert_eq!(left_out, ["\"a\" in db 0: arrays are not known here", module]);
+    assert!(left_out[0].starts_with("module data") && left_out[1].contains("only the metadata"));
+    assert_eq!(left_out[2..], ["\"a\" in db 0: arrays are not known here", module]);
     let (mut store, _dir) = loaded(records);
     assert_eq!(say(&mut store, "PEXPIRETIME k"), "Integer(4398046511104)");
     assert!(
@@ -103,7 +104,8 @@ fn a_number_means_what_the_writer_of_the_file_means_by_it() {
     let hash: &[u8] = b"\x16\x01h\x01\x01a\x011\xff\xff\xff\xff\xff\xff\xff\xff";
     assert_eq!(read(&file("VALKEY080", &[hash])).unwrap().len(), 1);
     for (file, why) in [
-        (file("REDIS0012", &[hash]), "the kind 22"),
+        (file("REDIS0012", &[hash]), "cut short"),
+        (file("VALKEY080", &[b"\x17\x01h"]), "the kind 23"),
         (file("VALKEY080", &[b"\xf3\x01a\0"]), "slots were on their way"),
         (file("REDIS0015", &[]), "version 15"),
         (file("REDIS0080", &[]), "version 80"),
@@ -200,19 +202,27 @@ impl Log {
         };
         let source = serde_json::to_vec(source).unwrap().into();
         let begin = Follow { progress: progress.row(), source, ..Follow::default() };
-        assert_eq!(log.apply(&begin.into_request()), Reply::OK);
+        assert_eq!(log.apply_at(4, &begin.into_request()), Reply::OK);
         log
     }
 
     fn apply(&self, request: &[Bytes]) -> Reply {
+        self.apply_at(feature_level(), request)
+    }
+
+    fn apply_at(&self, level: u32, request: &[Bytes]) -> Reply {
         let mut txn = self.store.begin();
-        txn.set_level(feature_level());
+        txn.set_level(level);
         txn.set_entry(1, 0, 1);
         let reply = attempt(&mut txn, |txn| run(txn, request));
         self.store.commit(txn, Bytes::new()).unwrap();
         reply.unwrap_or_else(|error| {
             if let Error::Reply(error) = error { error.into() } else { panic!("{error:?}") }
         })
+    }
+
+    fn plan(&self) -> Plan {
+        Progress::load(&self.store.view(0, 0)).unwrap().unwrap().0
     }
 
     fn progress(&self) -> Progress {
@@ -245,14 +255,14 @@ fn master(commands: &'static str) -> Source {
 #[test]
 fn steps_apply_once_and_end_before_a_command_that_fails() {
     let source = master("INCR a\r\nINCR a\r\nINCR a\r\nLPUSH a x\r\nINCR a\r\n");
-    let first = Progress { replication_id: Some("id".into()), ..Progress::default() };
-    let (log, is_lost, proposed) =
-        (Log::begin(&source, &first), Cell::new(false), RefCell::new(Vec::new()));
+    let first = Progress::new(1).next(0, |stream| stream.replication_id = Some("id".into()));
+    let (log, proposed) = (Log::begin(&source, &first), Mutex::new(Vec::new()));
+    let plan = log.plan();
     // Every other answer is lost.
     let propose = |request: resp::Request| {
         let reply = log.apply(&request);
-        proposed.borrow_mut().push(request);
-        if is_lost.replace(!is_lost.get()) {
+        proposed.lock().push(request);
+        if proposed.lock().len().is_multiple_of(2) {
             resp::ReplyError::Raw("UNCERTAIN".into()).into()
         } else {
             reply
@@ -261,54 +271,23 @@ fn steps_apply_once_and_end_before_a_command_that_fails() {
     let node = follow::Node {
         propose: &propose,
         is_wanted: &|| true,
+        source: &|| Ok((log.plan(), source.server.clone())),
+        store: &|| Ok(log.store.clone()),
         log_time: 0,
         string_bytes_max: 100,
         unit_bytes_max: 100,
     };
-    let why = follow::follow(&node, &source, first.clone()).to_string();
+    let why = follow::follow(&node, &plan, first.clone()).to_string();
     assert!(why.contains("LPUSH fails here: WRONGTYPE"), "{why}");
     let last = log.progress();
-    assert_eq!((last.offset, last.phase()), (24, Phase::Stopped));
+    assert_eq!((last.offset(), last.phase()), (Some(24), Phase::Stopped));
 
     // A leader that has missed all this, and steps that were held up on their way.
-    assert!(follow::follow(&node, &source, first).to_string().contains("previous leader"));
-    proposed.take().iter().for_each(|request| drop(log.apply(request)));
+    assert!(follow::follow(&node, &plan, first).to_string().contains("previous leader"));
+    proposed.lock().iter().for_each(|request| drop(log.apply(request)));
     assert_eq!(
         (log.progress(), log.apply(&["GET", "a"].map(Bytes::from))),
         (last, Reply::bulk("3"))
-    );
-}
-
-/// Answers as Pika 3 is documented to, where a key may have a value of each type.
-struct Pika;
-
-impl Server for Pika {
-    fn ask_all(&mut self, requests: &[resp::Request]) -> io::Result<Vec<Reply>> {
-        let answer = |request: &resp::Request| match &request[0][..] {
-            b"TYPE" | b"GETRANGE" => Reply::bulk("string"),
-            b"PTYPE" => Reply::Array(vec![Reply::bulk("string"), Reply::bulk("hash")]),
-            b"PTTL" => Reply::Integer(-1),
-            _ => resp::ReplyError::Raw("Err unknown or unsupported command".into()).into(),
-        };
-        Ok(requests.iter().map(answer).collect())
-    }
-
-    fn databases(&mut self) -> io::Result<Vec<u32>> {
-        Ok(vec![0])
-    }
-}
-
-#[test]
-fn further_values_of_a_key_of_pika_are_named() {
-    let mut lines = Vec::new();
-    let read = values::Values::to_copy(Pika).unwrap().read(0, &["k".into()], &mut |record| {
-        lines.push(import::left_out(&record));
-        Ok(())
-    });
-    read.unwrap();
-    assert_eq!(
-        lines,
-        [Some("\"k\" in db 0: its hash value, because the key also holds a string".into()), None]
     );
 }
 

@@ -9,17 +9,17 @@ use serde_json::Value;
 use super::sources::{Source, assert_same, expect, redis, run, valkey};
 use crate::processes::{Cluster, Node, free_port, until};
 
-fn status(node: &Node) -> Value {
+pub fn status(node: &Node) -> Value {
     let answer = ureq::get(crate::processes::url_at(node.port, "/v1/migration")).call();
     answer.ok().and_then(|mut answer| answer.body_mut().read_json().ok()).unwrap_or_default()
 }
 
-fn await_no_lag(node: &Node) {
+pub fn await_no_lag(node: &Node) {
     until("the lag to go", || status(node)["lag_bytes"] == 0);
 }
 
 /// Kills the leader, starts it again when another has taken over, and returns a node that has lived through it.
-fn replace_leader(cluster: &mut Cluster) -> usize {
+pub fn replace_leader(cluster: &mut Cluster) -> usize {
     let leader = cluster.await_leader();
     cluster.nodes[leader].kill();
     cluster.await_leader();

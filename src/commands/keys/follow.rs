@@ -18,7 +18,7 @@ use resp::{Reply, ReplyError, Request};
 use storage::{Restrictions, Txn, View};
 
 use crate::errors::refuse;
-use crate::{Args, DATABASES, Error, Parse, Result, Write, restrictions};
+use crate::{Args, COMPATIBILITY_LEVEL, Error, Parse, Result, Write, restrictions};
 
 const PROGRESS_ROW: &[u8] = b"migration";
 const SOURCE_ROW: &[u8] = b"migration:source";
@@ -27,13 +27,15 @@ const SOURCE_ROW: &[u8] = b"migration:source";
 pub const OUTDATED: &str = "OUTDATED";
 
 /// TALUS.FOLLOW expected progress source [db count word [word ...] ...]
+///
+/// From feature level 5, a step with a source and no progress replaces the source row, if that equals `expected`.
 #[derive(Default)]
 pub struct Follow {
     /// How the record of progress must begin.
     pub expected: Bytes,
     /// The next one. Empty ends the migration.
     pub progress: Bytes,
-    /// Empty, unless this step begins the migration.
+    /// Empty, unless this step begins the migration or replaces its source.
     pub source: Bytes,
     /// Each with its database. If one fails, nothing is applied.
     pub requests: Vec<(u32, Request)>,
@@ -69,12 +71,16 @@ impl Parse for Follow {
 
 impl Write for Follow {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
+        if txn.level() >= COMPATIBILITY_LEVEL && self.progress.is_empty() && !self.source.is_empty()
+        {
+            return self.replace_source(txn);
+        }
         match txn.get_system(PROGRESS_ROW)? {
             // It was proposed again, since nobody knew what had become of it.
             Some(old) if old == self.progress => return Ok(Reply::OK),
             Some(old) if self.source.is_empty() && old.starts_with(&self.expected) => {}
             None if !self.source.is_empty() => self.begin(txn)?,
-            _ => return Err(refuse(format!("{OUTDATED} the migration has gone on")).into()),
+            _ => return Err(outdated()),
         }
         self.run_all(txn)?;
         if self.progress.is_empty() {
@@ -99,14 +105,20 @@ impl Follow {
 
     fn begin(&self, txn: &mut Txn<'_>) -> Result<()> {
         let libraries = crate::run(txn, &["FUNCTION".into(), "LIST".into()])?;
-        let view = txn.view();
-        let has_keys = (0..DATABASES).any(|db| view.in_database(db, || view.key_count() > 0));
-        drop(view);
+        let has_keys = !txn.view().databases().is_empty();
         if has_keys || libraries != Reply::EMPTY_ARRAY {
             return Err(refuse("ERR the cluster has keys or functions, which would be lost").into());
         }
         txn.put_system(SOURCE_ROW, &self.source);
         Ok(())
+    }
+
+    fn replace_source(&self, txn: &mut Txn<'_>) -> Result<Reply> {
+        if txn.get_system(SOURCE_ROW)?.is_none_or(|old| old != self.expected) {
+            return Err(outdated());
+        }
+        txn.put_system(SOURCE_ROW, &self.source);
+        Ok(Reply::OK)
     }
 
     fn run_all(&self, txn: &mut Txn<'_>) -> Result<()> {
@@ -118,6 +130,10 @@ impl Follow {
         txn.restrictions = of_entry;
         done
     }
+}
+
+fn outdated() -> Error {
+    refuse(format!("{OUTDATED} the migration has gone on")).into()
 }
 
 fn run(txn: &mut Txn<'_>, db: u32, request: &[Bytes]) -> Result<()> {

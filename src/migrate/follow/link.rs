@@ -7,6 +7,7 @@ use storage::Millis;
 
 use crate::connection::{SILENCE_MAX, broken, closed};
 use crate::server::{Server, array, strange, unsigned};
+use crate::topology::REPLY_TIMEOUT;
 use crate::{Connection, Endpoint};
 use talus_base::clock;
 
@@ -45,8 +46,9 @@ pub fn open<'l>(
     log_time: Millis,
     is_wanted: &'l dyn Fn() -> bool,
 ) -> io::Result<(Answer, BufReader<Link<'l>>)> {
-    let mut connection = Connection::open_within(source, SILENCE_MAX)?;
+    let mut connection = Connection::open_within(source, REPLY_TIMEOUT)?;
     check_clock(&mut connection, log_time)?;
+    // No `listening-port` is announced: Sentinel would connect to it, and try to reconfigure or promote this node.
     connection.ask(request!["REPLCONF", "capa", "eof", "capa", "psync2"])?;
     // Valkey gives the deadlines of fields only to who says that it is new enough; Redis refuses this.
     connection.try_ask(request!["REPLCONF", "version", "9.0.0"])?;
@@ -55,6 +57,7 @@ pub fn open<'l>(
         None => request!["PSYNC", "?", "-1"],
     }])?;
     connection.socket.set_read_timeout(Some(TICK))?;
+    connection.socket.set_write_timeout(Some(SILENCE_MAX))?;
     let mut input =
         BufReader::with_capacity(BUFFER_BYTES, Link { connection, is_wanted, applied: None });
     let line = line(&mut input)?;
@@ -138,6 +141,6 @@ impl Read for Link<'_> {
                 Err(error) => return Err(broken(error)),
             }
         }
-        Err(super::unwanted())
+        Err(io::Error::other("the link was closed after a failover"))
     }
 }

@@ -1,0 +1,112 @@
+//! The leader's part of a live migration: it replicates the source and keeps the credentials encrypted.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::executor::block_on;
+use tokio::runtime::Handle;
+use tokio::time::{sleep, timeout};
+
+use super::{beside, keyring, load, no_thread, propose};
+use talus_migrate::follow::{self, unwanted};
+use talus_migrate::{Plan, Progress};
+use talus_server::{Replica, Server};
+
+/// How often a node checks whether it leads a migration.
+const PERIOD: Duration = Duration::from_millis(200);
+const RETRY: Duration = Duration::from_secs(1);
+
+/// Runs the migration whenever this node leads and there is one.
+pub(crate) async fn run(server: Arc<Server>) {
+    futures::future::join(replicate(&server), refresh_credentials(&server)).await;
+}
+
+async fn replicate(server: &Arc<Server>) {
+    loop {
+        sleep(PERIOD).await;
+        let replica = server.replica.load_full();
+        // A new leader may not have applied the last steps of its predecessor yet.
+        if due(&replica).is_some()
+            && replica.consensus.read_index().await.is_ok()
+            && let Some((plan, progress)) = due(&replica)
+        {
+            let address = plan.server.to_string();
+            if let Some(why) = follow_while_due(server, replica, plan, progress).await {
+                tracing::warn!("the migration from {address} was interrupted: {why}");
+                sleep(RETRY).await;
+            }
+        }
+    }
+}
+
+/// Also covers a stopped migration, because an abort needs the credentials.
+async fn refresh_credentials(server: &Server) {
+    loop {
+        sleep(PERIOD).await;
+        let replica = server.replica.load_full();
+        if let Some((mut plan, _)) = led(&replica)
+            && keyring(server).refresh(&mut plan)
+            && propose(&replica, plan.update()).await.is_ok()
+        {
+            tracing::info!("encrypted the migration credentials with the current cluster secrets");
+        }
+    }
+}
+
+fn led(replica: &Replica) -> Option<(Plan, Progress)> {
+    let leads = replica.consensus.watch().borrow().is_leader();
+    leads.then(|| load(replica))?
+}
+
+fn due(replica: &Replica) -> Option<(Plan, Progress)> {
+    led(replica).filter(|(_, progress)| !progress.has_stopped())
+}
+
+/// Returns why replication has failed, unless leadership or the migration has ended.
+async fn follow_while_due(
+    server: &Arc<Server>,
+    replica: Arc<Replica>,
+    plan: Plan,
+    progress: Progress,
+) -> Option<io::Error> {
+    // The threads stop when this function drops `running`.
+    let (id, running) = (progress.id, Arc::new(()));
+    let (config, log_time) = (server.config.config(), replica.current.load().log_time());
+    let (weak, wanted) = (Arc::downgrade(&replica), Arc::downgrade(&running));
+    let (server, runtime) = (Arc::downgrade(server), Handle::current());
+    let mut ended = beside(move || {
+        let propose = |request| match weak.upgrade() {
+            Some(replica) => block_on(replica.carry_out(request)),
+            None => talus_replication::router::uncertain().into(),
+        };
+        let source = || {
+            let (server, replica) = server.upgrade().zip(weak.upgrade()).ok_or_else(unwanted)?;
+            let (plan, _) = load(&replica).filter(|(_, it)| it.id == id).ok_or_else(unwanted)?;
+            keyring(&server).open(&plan).map(|endpoint| (plan, endpoint))
+        };
+        let store = || {
+            let replica = weak.upgrade().ok_or_else(unwanted)?;
+            let barrier = runtime.spawn(async move {
+                replica.consensus.read_index().await.map(|_| replica.current.load_full())
+            });
+            block_on(barrier)?.map_err(|why| io::Error::other(why.to_string()))
+        };
+        let node = follow::Node {
+            propose: &propose,
+            is_wanted: &|| wanted.strong_count() > 0,
+            source: &source,
+            store: &store,
+            log_time,
+            string_bytes_max: config.server.bulk_bytes_max.0,
+            unit_bytes_max: config.raft.entry_bytes_max.as_usize(),
+        };
+        follow::follow(&node, &plan, progress)
+    });
+    loop {
+        if let Ok(why) = timeout(PERIOD, &mut ended).await {
+            return Some(why.unwrap_or_else(|_| no_thread()));
+        }
+        led(&replica).filter(|(_, progress)| progress.id == id)?;
+    }
+}
