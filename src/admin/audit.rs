@@ -1,9 +1,7 @@
-//! The audit log: who has asked this node for which change over HTTP, and what came of it.
-//!
-//! Every entry is a line of the node's log. The last ones are also kept in memory, for the console.
+//! Records HTTP requests in the audit log ([`talus_server::audit`]), and serves that log.
 //!
 //! Invariants
-//! * A request has its entry even if it is refused, or given up before its answer.
+//! * A complete request has its entry even if it is refused, or given up before its answer.
 //! * No entry has a password or a value: of a body only the names of commands and keys get in, and of a refusal
 //!   only its code. Nor has it a name that was not proven, which may be a password in the wrong field.
 
@@ -21,63 +19,13 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use parking_lot::{Mutex, MutexGuard};
-use serde::Serialize;
 use serde_json::Value;
-use std::collections::VecDeque;
 use std::sync::Arc;
 use talus_base::clock::wall_clock_ms;
-use utoipa::ToSchema;
+use talus_server::audit::{Audit, CANCELLED, Entry};
 
-const ENTRIES_MAX: usize = 1000;
-/// Of each text of an entry.
-const TEXT_BYTES_MAX: usize = 256;
 /// Of the answer to a change.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
-
-/// One requested change.
-#[derive(Debug, Clone, Default, Serialize, ToSchema)]
-pub struct Entry {
-    /// Unix time of the request, in milliseconds.
-    pub time_ms: u64,
-    /// The caller; null if authentication failed.
-    #[schema(example = "user ann")]
-    pub who: Option<String>,
-    /// The caller's IP address.
-    pub from: String,
-    /// HTTP method and path, or command names.
-    #[schema(example = "DELETE /v1/members/3")]
-    pub what: String,
-    /// The first key, user or setting of each command. Empty unless the reader may run `ACL LOG`.
-    pub subject: String,
-    /// The result of the request.
-    #[schema(example = "refused: would_break")]
-    pub outcome: String,
-}
-
-/// The last entries, the newest first. A cheap handle.
-#[derive(Clone, Default)]
-pub struct Audit(Arc<Mutex<VecDeque<Entry>>>);
-
-impl Audit {
-    /// Strangers push nobody else's entries out.
-    fn keep(&self, mut entry: Entry) {
-        for text in [&mut entry.what, &mut entry.subject, &mut entry.outcome] {
-            *text = text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned();
-        }
-        let Entry { who, from, what, subject, outcome, .. } = &entry;
-        match who {
-            Some(who) => tracing::info!(who, from, what, subject, outcome, "audit"),
-            // As a warning it is counted when it repeats.
-            None => tracing::warn!(from, what, outcome, "audit"),
-        }
-        let mut all = self.0.lock();
-        all.push_front(entry);
-        if all.len() > ENTRIES_MAX {
-            let of_stranger = all.iter().rposition(|entry| entry.who.is_none());
-            all.remove(of_stranger.unwrap_or(ENTRIES_MAX));
-        }
-    }
-}
 
 /// The entry of a request that is under way. It is kept when the request ends, however that does, if it says `what`.
 pub struct Draft {
@@ -116,7 +64,7 @@ pub async fn record(
         time_ms: wall_clock_ms(),
         from: address.ip().to_canonical().to_string(),
         what: what(&request),
-        outcome: "unknown: cancelled before the response".into(),
+        outcome: CANCELLED.into(),
         ..Entry::default()
     };
     let draft = Arc::new(Draft { audit, entry: Mutex::new(entry) });
@@ -153,7 +101,8 @@ async fn note_outcome(draft: &Draft, response: Response) -> Response {
     Response::from_parts(head, Body::from(body))
 }
 
-/// Lists recent changes requested from this node over HTTP, newest first. Requires permission to run ACL LOG.
+/// Lists this node's recent HTTP changes and administrative Redis commands, newest first.
+/// Requires permission to run ACL LOG.
 #[utoipa::path(get, path = "/v1/audit", responses(
     (status = 200, body = Vec<Entry>),
     (status = 403, body = Refusal),
@@ -167,21 +116,7 @@ pub(super) async fn audit(
     let trial = Batch { commands: vec!["ACL LOG 0".into()], ..Batch::default() };
     let answers = backend.commands(address, reader, trial).await;
     let tells_names = answers.is_ok_and(|all| all.iter().all(|it| it.failure().is_none()));
-    let mut entries = Vec::from(audit.0.lock().clone());
+    let mut entries = audit.entries();
     entries.iter_mut().filter(|_| !tells_names).for_each(|entry| entry.subject.clear());
     Json(entries)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn entries_are_bounded_and_those_of_strangers_go_first() {
-        let audit = Audit::default();
-        audit.keep(Entry { who: Some("ann".into()), what: "é".repeat(500), ..Entry::default() });
-        (0..2 * ENTRIES_MAX).for_each(|_| audit.keep(Entry::default()));
-        let all = audit.0.lock();
-        assert_eq!((all.len(), all[ENTRIES_MAX - 1].what.len()), (ENTRIES_MAX, TEXT_BYTES_MAX));
-    }
 }

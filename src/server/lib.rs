@@ -11,6 +11,8 @@
 //! * What connections hold is bounded, for all of them together (`budget`).
 
 mod access;
+#[doc(hidden)]
+pub mod audit;
 pub mod clients;
 mod connection;
 mod control;
@@ -194,6 +196,11 @@ impl Server {
         self.shards.load_full().write(items, None).await
     }
 
+    /// The same for a client; see [`Shards::write_for`].
+    pub(crate) async fn write_for(&self, client: &Client, items: &[Item]) -> Vec<Reply> {
+        self.shards.load_full().write_for(client, items, None).await
+    }
+
     /// The same for a request of the server itself.
     pub async fn carry_out(&self, args: Vec<Bytes>) -> Reply {
         self.shards.load_full().carry_out(args).await
@@ -281,6 +288,7 @@ impl Gatekeeper for Server {
             // A guest has come by no port, and could follow no redirect.
             _ if client.local_address().port() == 0 => Door::Standalone,
             Routing::Forward => Door::Standalone,
+            Routing::Redirect if client.is_forwarded() => Door::Standalone,
             Routing::Redirect => Door::Cluster,
         }
     }

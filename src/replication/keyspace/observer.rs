@@ -8,6 +8,7 @@ use proto::log::v1::{Item, Origin};
 use resp::Reply;
 use storage::{Store, Touched};
 
+use super::flushes::ScriptFlush;
 use talus_commands::Wait;
 use talus_commands::acl::{Caller, Users};
 
@@ -22,6 +23,10 @@ pub trait Observer: Send + Sync {
 
     /// Requests of a restricted user were committed; scripts among them may have been denied something.
     fn called(&self, origin: Origin, caller: &Caller);
+
+    /// A script called a command that flushes or swaps databases.
+    #[doc(hidden)]
+    fn script_flushed(&self, _flush: &ScriptFlush) {}
 
     /// A snapshot has replaced the state: anything may have happened.
     fn replaced(&self);

@@ -19,6 +19,7 @@ use tokio::task::coop;
 use super::Connection;
 use super::limits::ELEMENTS_MAX;
 use super::subscriber::subscribe_in_exec;
+use crate::audit::Pending;
 use crate::read::consistency::catch_up;
 use crate::read::long_reads::{self, Outlet};
 use crate::read::{self, refusal};
@@ -59,6 +60,9 @@ impl Connection {
                 None => return Ok(()),
             },
         };
+        if exec.writes {
+            self.audit_transaction(exec, &data);
+        }
         let Reply::Array(data) = data else {
             // A watched key changed, or it was refused: nothing was done.
             self.reply(&data);
@@ -235,7 +239,8 @@ async fn answer_locals(
             Err(error) => Plan::Reply(Reply::Error(error)),
         };
         begun += server.recheck_plan(client, &step.request, &mut plan).await.unwrap_or_default();
-        replies.push(match plan {
+        let audited = Pending::begin(server, client, session, step.command, &step.request);
+        let reply = match plan {
             Plan::Reply(reply) => reply,
             Plan::Admin(AdminVerb::Monitor) => Reply::Error(ReplyError::Raw(
                 "ERR MONITOR isn't allowed for DENY BLOCKING client".into(),
@@ -245,7 +250,9 @@ async fn answer_locals(
             }
             Plan::Subscribe(asked) => subscribe_in_exec(server, client, &asked).await,
             _ => Reply::Error(ReplyError::NotInMulti),
-        });
+        };
+        Pending::finish(audited, &reply);
+        replies.push(reply);
         server.account(client, step.command, &step.request, begun.elapsed());
     }
 }

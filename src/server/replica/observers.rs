@@ -7,6 +7,7 @@ use proto::log::v1::Origin;
 use storage::{Store, Touched};
 
 use crate::access::Access;
+use crate::audit::Audit;
 use crate::monitor::Monitors;
 use crate::pubsub::events::Events;
 use crate::tracking::Tracking;
@@ -14,6 +15,7 @@ use crate::waiters::Waiters;
 use talus_base::config::Live;
 use talus_base::telemetry::Metrics;
 use talus_commands::acl::{Caller, Users};
+use talus_replication::keyspace::flushes::ScriptFlush;
 use talus_replication::keyspace::{Attempt, Observer};
 
 /// They are there before the first entry is applied, and outlive a change of cluster.
@@ -21,6 +23,8 @@ pub struct Observers {
     /// Node and incarnation in the batches of this process.
     own_origin: Mutex<(u64, u64)>,
     pub(crate) access: Access,
+    #[doc(hidden)]
+    pub audit: Audit,
     pub(crate) waiters: Waiters,
     pub(crate) tracking: Tracking,
     pub(crate) events: Events,
@@ -34,6 +38,7 @@ impl Observers {
         Self {
             own_origin: Mutex::default(),
             access: Access::new(config.clone(), Arc::clone(&telemetry)),
+            audit: Audit::default(),
             waiters: Waiters::default(),
             tracking: Tracking::default(),
             events: Events::new(config, Arc::clone(&telemetry)),
@@ -84,6 +89,12 @@ impl Observer for Observers {
     fn called(&self, origin: Origin, caller: &Caller) {
         if (origin.node, origin.incarnation) == *self.own_origin.lock() {
             self.access.note_scripts(None, caller);
+        }
+    }
+
+    fn script_flushed(&self, flush: &ScriptFlush) {
+        if (flush.origin.node, flush.origin.incarnation) == *self.own_origin.lock() {
+            self.audit.keep_script(flush);
         }
     }
 

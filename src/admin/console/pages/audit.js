@@ -1,4 +1,4 @@
-// Who has asked this node for which change over HTTP.
+// The HTTP changes and administrative Redis commands that this node received.
 
 import { polled } from "../api.js";
 import { h } from "../dom.js";
@@ -35,7 +35,7 @@ export default {
       search("Filter", filter, (it) => (filter = it)),
       when(entries, list),
       note(
-        "Covers the console, the CLI and other HTTP clients. Each node keeps its own records; older ones are in the node's log.",
+        "Covers changes over HTTP, and destructive and administrative Redis commands. Each node keeps its own records; older ones are in the node's log.",
       ),
     ),
 };
