@@ -6,6 +6,8 @@ pub mod fault;
 pub mod identity;
 #[doc(hidden)]
 pub mod members;
+#[doc(hidden)]
+pub mod private;
 pub mod telemetry;
 pub mod tls;
 #[doc(hidden)]

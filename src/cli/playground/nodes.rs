@@ -7,6 +7,7 @@ use std::time::Duration;
 use talus_admin::failure::Failure;
 use talus_base::config::address::HTTP_ABOVE;
 use talus_base::config::{SETTINGS, Setting};
+use talus_base::private;
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -27,7 +28,11 @@ impl Layout {
             std::env::temp_dir().join(name)
         });
         let layout = Layout { nodes, root, base_port, temporary };
-        let made = (1..=nodes).try_for_each(|number| fs::create_dir_all(layout.data(number)));
+        let data = (1..=nodes).map(|number| layout.data(number));
+        let made = [layout.root.clone()]
+            .into_iter()
+            .chain(data)
+            .try_for_each(|dir| private::create_dir(&dir));
         made.map_err(|error| Failure::new(format!("{}: {error}", layout.root.display())))?;
         Ok(layout)
     }
