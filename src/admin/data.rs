@@ -172,7 +172,7 @@ fn events(page: Result<Page, Refusal>) -> Vec<Event> {
 }
 
 /// A stream that keeps a place for as long as it is there.
-fn holding<S: Stream>(place: OwnedSemaphorePermit, items: S) -> impl Stream<Item = S::Item> {
+pub(crate) fn holding<P, S: Stream>(place: P, items: S) -> impl Stream<Item = S::Item> {
     items.inspect(move |_| {
         let _held = &place;
     })

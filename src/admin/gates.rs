@@ -5,15 +5,14 @@ use super::backend::{AdminBackend, Login, Reader, Right};
 use super::listener::Peer;
 use super::refusal::{Code, Refusal};
 use super::sessions::{self, InSession};
-use super::{Limits, commands};
+use super::{Limits, Options, commands, local};
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::{Method, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
-use talus_base::config::address::host_and_port;
 
 /// Gives a request up that takes too long. What it asked for may still happen.
 pub async fn in_time(State(limits): State<Limits>, request: Request, next: Next) -> Response {
@@ -51,20 +50,21 @@ pub fn reads(request: &Request) -> bool {
 #[derive(Clone)]
 pub struct Who(pub String);
 
-/// Lets in who has the token, or is a user with the right to the request; while there is no token, also
-/// whoever is on this machine.
+/// Admits the token, a user with the required permission, or a trusted local request.
 pub async fn authorized(
-    State((limits, backend)): State<(Limits, Arc<dyn AdminBackend>)>,
+    State((options, backend)): State<(Options, Arc<dyn AdminBackend>)>,
     ConnectInfo(Peer(address)): ConnectInfo<Peer>,
     mut request: Request,
     next: Next,
 ) -> Result<Response, Refusal> {
     let is_in_session = request.extensions().get::<InSession>().is_some();
-    let (who, admitted) = match limits.token.is_empty() {
-        true if !is_in_session && is_local(address, &request) => ("this machine".into(), Ok(())),
-        false if has_token(&limits, &request) => ("the token".into(), Ok(())),
+    let (who, admitted) = match options.limits.token.is_empty() {
+        true if !is_in_session && is_trusted(&options, address, &request) => {
+            ("this machine".into(), Ok(()))
+        }
+        false if has_token(&options.limits, &request) => ("the token".into(), Ok(())),
         _ => {
-            let login = login(address, &request).ok_or_else(unauthorized)?;
+            let login = login(address, &request).ok_or_else(|| unauthorized(&options))?;
             let who = format!("user {}", String::from_utf8_lossy(&login.user));
             (who, backend.admit(login, right_to(&request)).await)
         }
@@ -80,23 +80,37 @@ pub async fn authorized(
 
 /// Tells a handler who asks for data.
 pub async fn reader(
-    State(limits): State<Limits>,
+    State(options): State<Options>,
     ConnectInfo(Peer(address)): ConnectInfo<Peer>,
     mut request: Request,
     next: Next,
 ) -> Result<Response, Refusal> {
     let reader = match login(address, &request) {
         Some(login) => Reader::User(login),
-        None if limits.token.is_empty() && is_local(address, &request) => Reader::Local(address),
-        None if !limits.token.is_empty() && has_token(&limits, &request) => Reader::Operator,
-        None => return Err(unauthorized()),
+        None if is_trusted(&options, address, &request) => Reader::Local(address),
+        None if !options.limits.token.is_empty() && has_token(&options.limits, &request) => {
+            // Its commands run without a password, so protected mode must see through a proxy.
+            let caller = Peer(local::caller(address, &request));
+            request.extensions_mut().insert(ConnectInfo(caller));
+            Reader::Operator
+        }
+        None => return Err(unauthorized(&options)),
     };
     request.extensions_mut().insert(reader);
     Ok(next.run(request).await)
 }
 
-fn unauthorized() -> Refusal {
-    Refusal::new(Code::Unauthorized, "the token is missing or wrong").help(
+fn unauthorized(options: &Options) -> Refusal {
+    let message = match (options.limits.token.is_empty(), options.trust_local) {
+        (false, _) => "the token is missing or wrong",
+        (true, true) => {
+            "remote and forwarded requests need credentials, and admin.token is not set"
+        }
+        (true, false) => {
+            "credentials are required: admin.trust_local is off, and admin.token is not set"
+        }
+    };
+    Refusal::new(Code::Unauthorized, message).help(
         "send `Authorization: Bearer …` with the value of admin.token, or a user and password (Basic)",
     )
 }
@@ -110,15 +124,9 @@ fn has_token(limits: &Limits, request: &Request) -> bool {
     sent(request, b"Bearer ").is_some_and(|sent| equal(sent, limits.token.as_bytes()))
 }
 
-/// A page from elsewhere can point its own name at this machine, and is then of the same origin. So
-/// only names count that nobody else can have.
-fn is_local(address: SocketAddr, request: &Request) -> bool {
-    let is_own = |(host, _): (String, u16)| host == "localhost" || host.parse::<IpAddr>().is_ok();
-    let names_own = |host: &header::HeaderValue| {
-        host.to_str().ok().and_then(|host| host_and_port(host, 0)).is_some_and(is_own)
-    };
-    let host = request.headers().get(header::HOST);
-    address.ip().to_canonical().is_loopback() && host.is_none_or(names_own)
+/// Whether a request needs no credentials.
+fn is_trusted(options: &Options, address: SocketAddr, request: &Request) -> bool {
+    options.trust_local && options.limits.token.is_empty() && local::is_local(address, request)
 }
 
 fn login(address: SocketAddr, request: &Request) -> Option<Login> {

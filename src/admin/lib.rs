@@ -8,7 +8,7 @@
 //! * What is refused says why, and what to do instead, as JSON.
 //! * Nothing changes for a web page of another origin.
 //! * Without the token or a user, only health, the description, the book and the files of the console are
-//!   told; all else only on this machine, and only while there is no token.
+//!   told; all else only to direct local requests, while `admin.trust_local` is on and there is no token.
 //! * Every change that is asked for is in the audit log.
 
 pub mod alerts;
@@ -24,13 +24,16 @@ pub mod failure;
 #[cfg(test)]
 mod fake;
 mod gates;
+mod intake;
 mod listener;
+mod local;
 pub mod migration;
 mod preflight;
 pub mod refusal;
 pub mod routes;
 mod sessions;
 pub mod shards;
+mod slots;
 pub mod stats;
 #[cfg(test)]
 mod tests;
@@ -44,7 +47,7 @@ use axum::extract::DefaultBodyLimit;
 use axum::middleware::{from_fn, from_fn_with_state};
 pub use backend::{Action, AdminBackend, ClusterFacts, ClusterView, Done};
 pub use digest::DigestView;
-use listener::{Limited, Peer};
+use listener::Limited;
 pub use preflight::Preflight;
 pub use refusal::{Code, Refusal};
 use std::future::Future;
@@ -53,6 +56,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use talus_base::config::Config;
 use talus_base::tls::Tls;
+use talus_server::audit::Audit;
 use tokio::net::TcpListener;
 
 const BODY_BYTES_MAX: usize = 64 << 10;
@@ -79,14 +83,42 @@ impl Limits {
     }
 }
 
+/// The limits, the access policy and the audit log of a server.
+#[doc(hidden)]
+#[derive(Clone)]
+pub struct Options {
+    pub limits: Limits,
+    pub trust_local: bool,
+    pub audit: Audit,
+}
+
+impl Options {
+    /// The options of a node.
+    pub fn of(server: &talus_server::Server) -> Self {
+        let (config, audit) = (server.config.config(), server.observers.audit.clone());
+        Self { limits: Limits::of(&config), trust_local: config.admin.trust_local, audit }
+    }
+}
+
+impl From<Limits> for Options {
+    fn from(limits: Limits) -> Self {
+        Self { limits, trust_local: true, audit: Audit::default() }
+    }
+}
+
 /// All paths, answered by `backend`.
 pub fn router(backend: Arc<dyn AdminBackend>, limits: &Limits) -> Router {
-    let reader = from_fn_with_state(limits.clone(), gates::reader);
+    router_with(backend, &limits.clone().into())
+}
+
+fn router_with(backend: Arc<dyn AdminBackend>, options: &Options) -> Router {
+    let limits = &options.limits;
+    let reader = from_fn_with_state(options.clone(), gates::reader);
     let guarded = routes::guarded()
         .merge(routes::guarded_for_readers().route_layer(reader.clone()))
-        .route_layer(from_fn_with_state((limits.clone(), backend.clone()), gates::authorized))
+        .route_layer(from_fn_with_state((options.clone(), backend.clone()), gates::authorized))
         .route_layer(from_fn(gates::same_origin))
-        .route_layer(from_fn_with_state(audit::Audit::default(), audit::record));
+        .route_layer(from_fn_with_state(options.audit.clone(), audit::record));
     let data = data::routes(limits).route_layer(reader);
     routes::open()
         .merge(console::routes())
@@ -107,13 +139,17 @@ pub async fn serve(
     tls: Option<Arc<Tls>>,
     backend: Arc<dyn AdminBackend>,
     pages: Router,
-    limits: Limits,
+    limits: impl Into<Options>,
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> io::Result<()> {
     const GRACE: Duration = Duration::from_secs(15);
+    let options: Options = limits.into();
+    let limits = &options.limits;
     let idle_max = limits.request_timeout + GRACE;
-    let router =
-        router(backend, &limits).merge(pages).into_make_service_with_connect_info::<Peer>();
+    let router = router_with(backend, &options)
+        .merge(pages)
+        .layer(from_fn_with_state(limits.request_timeout, intake::receive))
+        .into_make_service_with_connect_info::<slots::Slot>();
     let listener = Limited::new(listener, tls, limits.connections_max, idle_max)?;
     axum::serve(listener, router).with_graceful_shutdown(stop).await
 }

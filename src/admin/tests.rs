@@ -3,6 +3,7 @@
 use super::backend::*;
 use super::digest::ReplicaDigest;
 use super::fake::{Fake, facts, limits};
+use super::listener::Peer;
 use super::*;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -177,6 +178,7 @@ async fn without_a_token_others_than_this_machine_need_a_user_with_the_right() {
     for (from, host, sent, method, path, status) in [
         (here, "localhost:1", "", "POST", "/v1/snapshot", 200),
         (here, "[::1]:1", "", "GET", "/v1/config", 200),
+        ([127, 0, 0, 6], "10.0.0.1:1", "", "POST", "/v1/snapshot", 401),
         (here, "evil.example:1", "", "POST", "/v1/snapshot", 401),
         (there, "localhost", "", "GET", "/metrics", 401),
         (there, "localhost", "Bearer ", "GET", "/v1/cluster", 401),
@@ -193,6 +195,7 @@ async fn without_a_token_others_than_this_machine_need_a_user_with_the_right() {
         (there, "db", ANN, "GET", "/v1/migration", 403),
         (there, "db", ANN, "GET", "/v1/digest", 403),
         (there, "db", ANN, "POST", "/v1/snapshot", 403),
+        (there, "db", ANN, "POST", "/v1/finalize", 403),
         (there, "db", ANN, "POST", "/v1/backup/jobs", 403),
     ] {
         let request = axum::extract::Request::builder().method(method).uri(path);
@@ -245,7 +248,7 @@ async fn every_path_is_described() {
     let (_, description) = server.ask("GET /api/openapi.json", "").await;
     let paths = description["paths"].as_object().expect("paths");
     let verbs: usize = paths.values().filter_map(Value::as_object).map(serde_json::Map::len).sum();
-    assert_eq!((paths.len(), verbs), (37, 44));
+    assert_eq!((paths.len(), verbs), (38, 45));
     for path in paths.keys() {
         let path = path.replace("{id}", "3");
         let statuses = [

@@ -203,9 +203,12 @@ fn read<T: DeserializeOwned>(url: &str, status: u16, text: &str) -> Result<T, Fa
 fn refusal(url: &str, status: u16, text: &str) -> Failure {
     match serde_json::from_str::<Refusal>(text) {
         // What the node advises is for those who speak HTTP themselves.
-        Ok(refusal) if refusal.code == Code::Unauthorized => {
-            refusal.help("authenticate with --token-file, or --user and --password-file").into()
-        }
+        Ok(refusal) if refusal.code == Code::Unauthorized => refusal
+            .help(
+                "authenticate with --token-file, or --user and --password-file; on a host \
+                 with the Talus package, run the command with sudo",
+            )
+            .into(),
         Ok(refusal) => refusal.into(),
         Err(_) => not_talus(url, status),
     }

@@ -8,9 +8,12 @@
 
 mod certificate;
 mod cluster;
+mod exposure;
 mod machine;
 mod node;
+mod upgrade;
 
+use super::access::Access;
 use super::flags::Settings;
 use clap::Args;
 use std::process::ExitCode;
@@ -21,13 +24,16 @@ use talus_base::config::Live;
 pub struct Doctor {
     #[command(flatten)]
     settings: Settings,
+    #[command(flatten)]
+    access: Access,
 }
 
 impl Doctor {
     pub fn run(self) -> ExitCode {
         let findings = self.examine();
         findings.iter().for_each(super::say);
-        findings.iter().map(|finding| finding.grade as u8).max().unwrap_or(0).into()
+        let graded = findings.iter().filter(|finding| finding.topic != exposure::TOPIC);
+        graded.map(|finding| finding.grade as u8).max().unwrap_or(0).into()
     }
 
     fn examine(self) -> Vec<Finding> {
@@ -39,7 +45,8 @@ impl Doctor {
         findings.extend(loaded.warnings.iter().map(|it| Finding::warning("settings", it, None)));
         findings.extend(certificate::examine(&loaded.config));
         findings.extend(machine::examine(&loaded.config));
-        findings.extend(node::examine(&Live::new(loaded)));
+        findings.extend(exposure::examine(&loaded.config));
+        findings.extend(node::examine(&Live::new(loaded), &self.access));
         findings
     }
 }

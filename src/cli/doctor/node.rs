@@ -1,6 +1,6 @@
 //! Whether a node would start: its data directory, its ports, and the members that it is to join.
 
-use super::{Finding, cluster};
+use super::{Access, Finding, cluster};
 use std::net::TcpListener;
 use std::path::Path;
 use talus_admin::failure::data_failure;
@@ -11,14 +11,15 @@ use talus_base::tls::Tls;
 use talus_server::Barred;
 
 /// Of a node that runs, its cluster is examined instead.
-pub fn examine(live: &Live) -> Vec<Finding> {
+pub fn examine(live: &Live, access: &Access) -> Vec<Finding> {
     let config = &*live.config();
     let identity = match identity(Path::new(&config.node.data_dir)) {
         Ok(identity) => identity,
-        Err(DataError::InUse(_)) => return cluster::examine(config),
+        Err(DataError::InUse(_)) => return cluster::examine(config, access),
         Err(error) => return Finding::of("data", data_failure(error)),
     };
     let mut findings = vec![data(identity.as_ref()), ports(config)];
+    findings.extend(super::upgrade::examine(live).unwrap_or_default());
     let mend = "create certificates with `talus tls init`, or a cluster secret with `openssl rand -hex \
          32`";
     match Tls::open(live.clone()) {
@@ -37,6 +38,9 @@ fn identity(dir: &Path) -> Result<Option<Identity>, DataError> {
         return Ok(None);
     }
     let data = DataDir::open(dir)?;
+    if let Some((_, identity)) = data.format_1_state()? {
+        return Ok(Some(identity));
+    }
     let Some(mut life) = data.life()? else { return data.seed().map(|_| None) };
     life.check(false).map(|()| Some(life.identity))
 }
