@@ -11,6 +11,9 @@ replicas: 3
 # Name of a Secret with the keys `password` (for clients) and `cluster-secret` (for nodes). Defaults to the
 # release name.
 secret: ""
+# Name of a Secret with the key `token`, for the HTTP API. By default, the chart generates RELEASE-admin. Set this
+# if you deploy the output of `helm template`, which generates a new token every time.
+adminTokenSecret: ""
 
 # Any setting listed by `talus config init`, such as `log.level: debug`. Quote numbers of more than six digits.
 settings: {}
@@ -32,3 +35,16 @@ spreadOver: kubernetes.io/hostname
 nodeSelector: {}
 tolerations: []
 podAnnotations: {}
+
+# For workload identity, such as the annotation eks.amazonaws.com/role-arn or the label azure.workload.identity/use.
+serviceAccount:
+  annotations: {}
+podLabels: {}
+
+# Additional volumes and their mounts, such as a shared backup directory or TLS certificates.
+extraVolumes: []
+extraVolumeMounts: []
+
+# The volume source for /tmp, where `talus backup verify` and `talus import aof` build a temporary copy of the
+# data. Defaults to an emptyDir.
+tmpVolume: {}

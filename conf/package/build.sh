@@ -101,6 +101,7 @@ image() {
   local buildah=(buildah --root "$work/store" --runroot "$work/run" --storage-driver vfs)
   mkdir -p "$tree" "$work/context/empty"
   put_debian
+  install -d -m 1777 "$tree/tmp"
   put_binary usr/bin/talus
   put usr/share/doc/talus/LICENSE <"$checkout/LICENSE"
   put_licenses usr/share/doc/talus

@@ -10,6 +10,16 @@ getent passwd talus >/dev/null ||
 chgrp talus /etc/talus
 chmod 750 /etc/talus
 
+# Only a first installation turns local trust off; in the shipped file, that would also reach upgrades.
+# For a first installation, dpkg passes "configure" without a previous version, and rpm passes 1.
+config=/etc/talus/talus.toml
+if { [ "$1:${2:-}" = configure: ] || [ "$1" = 1 ]; } && [ -f $config ] &&
+  ! grep -Eq "^[[:space:][\"']*admin" $config; then
+  token=$(od -An -N32 -tx1 /dev/urandom | tr -d ' \n')
+  printf '\n[admin]\ntrust_local = false\ntoken = "%s"\n' "$token" >>$config
+  echo "Generated admin.token in $config. Run commands with sudo to use it: sudo talus cluster status"
+fi
+
 [ -d /run/systemd/system ] || exit 0
 systemctl daemon-reload
 if systemctl --quiet is-active talus; then

@@ -27,13 +27,13 @@ tarball deb rpm image: $(BUILDS)
 NEEDS_rpm := rpm
 NEEDS_image := buildah
 
-# On x86-64, and with RocksDB once more. CRC32C and AES are left to the processor, as on every server of that kind, and
-# the allocator is ready for pages of 64 KiB. With another compiler than rustup's: make arm64 RUSTC=PATH
+# On x86-64, and with RocksDB once more. CRC32C and AES are left to the processor, as on every server of that kind.
+# With another compiler than rustup's: make arm64 RUSTC=PATH
 arm64: setup
 	$(call install,g++-aarch64-linux-gnu)
 	$(if $(RUSTC),,rustup target add $(ARM64))
 	PATH="$(CHECKOUT).cargo/unity:$$PATH" ROCKSDB_COMPILE=1 ROCKSDB_STATIC=1 \
-	  JEMALLOC_SYS_WITH_LG_PAGE=16 RUSTFLAGS="-C linker=aarch64-linux-gnu-gcc -C target-feature=+crc,+aes" \
+	  RUSTFLAGS="-C linker=aarch64-linux-gnu-gcc -C target-feature=+crc,+aes" \
 	  cargo build --locked --release --bin talus --target $(ARM64)
 
 # All that is published, in a directory of its own.
@@ -48,7 +48,7 @@ release: $(if $(BUILDS),dist arm64)
 	cd $(RELEASED) && sha256sum -- * >SHA256SUMS
 
 # As root, for some minutes. Some of them: make test-packages ONLY="systemd kubernetes"
-ONLY ?= install systemd image kubernetes
+ONLY ?= install systemd image chart kubernetes
 IMAGE = $(OUT)/talus-$(VERSION)-$(shell dpkg --print-architecture).image.tar
 TAKES_install := rpm
 TAKES_systemd := $(DEBIAN)

@@ -17,6 +17,8 @@ podman load --quiet --input "$image" >/dev/null
 name=localhost/talus:$("$binary" version | cut -d ' ' -f 2)
 export REDISCLI_AUTH=password
 
+says 1777 stat -c %a "$(podman image mount "$name")/tmp"
+
 run() { podman run --detach --name one --publish 7000:6379 --volume data:/data --read-only "$@" "$name" >/dev/null; }
 run --env TALUS_SERVER__PASSWORD=$REDISCLI_AUTH
 soon podman healthcheck run one

@@ -13,6 +13,8 @@ for version in 1 2; do
 done
 
 inside() { chroot "$WORK/root" sh -c "$*"; }
+unprivileged() { chroot --userspec nobody "$WORK/root" /usr/bin/talus "$@"; }
+config=$WORK/root/etc/talus/talus.toml
 
 # As the unit would.
 start() {
@@ -35,17 +37,27 @@ says 'add-learner' inside "bash -c '. /usr/share/bash-completion/completions/tal
   COMP_WORDS=(talus cluster add) COMP_CWORD=2; _talus talus add cluster; echo \$COMPREPLY'"
 start
 says OK redis-cli SET greeting hello
+says 'trust_local = false' cat "$config"
+says 'with sudo' unprivileged cluster health
+says healthy inside talus cluster health
+token=$(grep '^token' "$config")
 
-printf '[log]\nlevel = "warn"\n' >>"$WORK/root/etc/talus/talus.toml"
+printf '[log]\nlevel = "warn"\n' >>"$config"
 inside "$install /run/2/*" >/dev/null
 kill $! && wait $!
 start
 says warn redis-cli CONFIG GET loglevel
+[[ $(grep '^token' "$config") == "$token" ]]
 kill $! && wait $!
 
 for step in "${remove[@]}"; do inside "$step" >/dev/null; done
 [[ ! -e $WORK/root/usr/bin/talus && ! -e $WORK/root/etc/talus/talus.toml ]]
 
+inside "$install /run/1/*" >/dev/null
+[[ $(grep '^token' "$config") != "$token" ]]
+# An upgrade keeps local trust for a configuration without admin settings.
+cp conf/package/talus.toml "$config"
 inside "$install /run/2/*" >/dev/null
 start
 says hello redis-cli GET greeting
+says healthy unprivileged cluster health

@@ -39,6 +39,9 @@ chart --wait --set spreadOver=,resources.requests.cpu=400m \
 soon says OK ask 1 SET greeting hello
 await_whole 3
 members=$(ids)
+says 'password is wrong' cluster status --user unknown
+token() { kubectl get secret talus-admin -o 'jsonpath={.data.token}'; }
+first_token=$(token)
 
 echo "one at a time is restarted, and stays the member that it was"
 chart --set 'settings.log\.slow_entries_max=7'
@@ -47,7 +50,7 @@ until kubectl rollout status statefulset talus --timeout=2s &>/dev/null; do
 done
 says 7 ask 0 CONFIG GET slowlog-max-len
 await_whole 3
-[[ $(ids) == "$members" ]]
+[[ $(ids) == "$members" && $(token) == "$first_token" ]]
 
 echo "all come back at other addresses"
 addresses=$(pods status.podIP)

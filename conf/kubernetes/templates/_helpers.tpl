@@ -6,3 +6,10 @@
 {{- define "talus.domain" -}}
 {{ .Release.Name }}-nodes.{{ .Release.Namespace }}.svc
 {{- end }}
+
+{{/* Non-empty unless `settings` or `env` already sets the admin token. */}}
+{{- define "talus.providesToken" -}}
+{{- $isSet := hasKey (.Values.settings | default dict) "admin.token" }}
+{{- range .Values.env }}{{ $isSet = or $isSet (eq .name "TALUS_ADMIN__TOKEN") }}{{ end }}
+{{- if not $isSet }}true{{ end }}
+{{- end }}

@@ -1,5 +1,7 @@
 {{- $name := .Release.Name }}
 {{- $secret := .Values.secret | default $name }}
+{{- $podLabels := dict }}
+{{- range $label, $value := .Values.podLabels }}{{ $_ := set $podLabels $label (toString $value) }}{{ end }}
 {{- if gt (int .Values.replicas) 7 }}{{ fail "a cluster has at most 7 voters" }}{{ end -}}
 # Kept outside the pod template so that scaling does not restart existing pods.
 apiVersion: v1
@@ -25,7 +27,7 @@ spec:
     matchLabels: {{ include "talus.labels" . }}
   template:
     metadata:
-      labels: {{ include "talus.labels" . }}
+      labels: {{ merge (include "talus.labels" . | fromYaml) $podLabels | toJson }}
       annotations: {{ toJson .Values.podAnnotations }}
     spec:
       serviceAccountName: {{ $name }}
@@ -64,7 +66,14 @@ spec:
           env:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: TALUS_SERVER__PASSWORD, valueFrom: {secretKeyRef: {name: {{ $secret }}, key: password}}}
-            # Authenticates CLI commands run in the container when admin.token is set.
+            # Sidecars and port forwarding make remote requests appear local.
+            - {name: TALUS_ADMIN__TRUST_LOCAL, value: "false"}
+            {{- if include "talus.providesToken" . }}
+            - name: TALUS_ADMIN__TOKEN
+              valueFrom:
+                secretKeyRef: {name: {{ .Values.adminTokenSecret | default (printf "%s-admin" $name) }}, key: token}
+            {{- end }}
+            # CLI commands in the container use the token for this pod's HTTP port, and otherwise the password.
             - {name: TALUS_PASSWORD_FILE, value: /etc/talus/password}
             {{- range .Values.env }}
             - {{ toJson . }}
@@ -98,8 +107,16 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: secret, mountPath: /etc/talus, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
+            {{- range .Values.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
       volumes:
         - {name: secret, secret: {secretName: {{ $secret }}, defaultMode: 0440}}
+        - {{ set (.Values.tmpVolume | default (dict "emptyDir" dict) | deepCopy) "name" "tmp" | toJson }}
+        {{- range .Values.extraVolumes }}
+        - {{ toJson . }}
+        {{- end }}
   # Volumes are retained when pods or the release are deleted.
   volumeClaimTemplates:
     - metadata: {name: data}
