@@ -6,7 +6,7 @@ use storage::{Encoding, Millis, Txn, Usage};
 
 use crate::errors::refuse;
 use crate::rdb::{self, Value};
-use crate::{Args, Parse, Result, Write};
+use crate::{Args, COMPATIBILITY_LEVEL, Parse, Result, Write};
 
 /// No deadline is later: PEXPIRETIME has to be able to say it.
 const DEADLINE_MAX: Millis = i64::MAX.cast_unsigned();
@@ -43,7 +43,8 @@ impl Write for Restore {
             return Err(refuse("BUSYKEY Target key name already exists.").into());
         }
         let deadline = self.deadline(txn.clock())?;
-        let mut value = rdb::decode(&self.payload, txn.steps())?;
+        let converted = (txn.level() >= COMPATIBILITY_LEVEL).then(|| rdb::portable(&self.payload));
+        let mut value = rdb::decode(converted.as_ref().unwrap_or(&self.payload), txn.steps())?;
         value.remove_expired(txn.now());
         txn.delete(&self.key)?;
         store(txn, &self.key, &value)?;

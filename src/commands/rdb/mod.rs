@@ -13,6 +13,7 @@ use storage::{Kind, Millis, Steps};
 
 use crate::errors::refuse;
 
+mod convert;
 mod crc64;
 mod field_deadlines;
 mod input;
@@ -33,6 +34,7 @@ mod value;
 mod ziplist;
 mod zipmap;
 
+pub use convert::portable;
 use input::{Input, array, byte, take};
 pub use libraries::{dump_libraries, restore_libraries};
 pub(super) use output::Output;
@@ -73,10 +75,13 @@ const SET_LISTPACK: u8 = 20;
 const STREAM_3: u8 = 21;
 /// With deadlines of fields, as Valkey has them.
 const HASH_2: u8 = 22;
+/// With field expiry times, as the Redis 7.4 release candidates wrote them. See [`portable`].
+const EARLY_HASH_METADATA: u8 = 22;
+const EARLY_HASH_LISTPACK: u8 = 23;
 /// With deadlines of fields, as Redis has them.
 pub(super) const HASH_METADATA: u8 = 24;
 const HASH_LISTPACK_EX: u8 = 25;
-/// Of Redis 8.6 and 8.8. These are read from files only.
+/// Of Redis 8.6 and 8.8. See [`portable`].
 const STREAM_4: u8 = 26;
 const STREAM_5: u8 = 27;
 const ARRAY: u8 = 28;

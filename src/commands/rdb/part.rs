@@ -46,12 +46,14 @@ pub enum Record {
     End(Key),
     /// A value that cannot be had here, and why. Parts of it that came before do not count.
     LeftOut(Key, String),
+    /// A description of other data that does not arrive, such as the state of a module. It needs no write.
+    Omitted(String),
 }
 
 impl Record {
     pub fn key(&self) -> Option<&Key> {
         match self {
-            Self::Library(_) => None,
+            Self::Library(_) | Self::Omitted(_) => None,
             Self::Whole(key, _) | Self::Part(key, _) | Self::End(key) | Self::LeftOut(key, _) => {
                 Some(key)
             }

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use resp::number;
 use storage::Millis;
 
+use super::convert::EARLY_HASH_HEADER;
 use super::input::Input;
 use super::part::{Key, PART_WEIGHT, Part, Record, sealed, steps};
 use super::scanner::Scanner;
@@ -48,7 +49,8 @@ pub fn read_file(
 ) -> io::Result<u32> {
     let mut scanner = Scanner::new(input, string_bytes_max);
     let version = version(&mut scanner)?;
-    let mut file = File { scanner, version, db: 0, deadline: None, next_db: 0, each };
+    let mut file =
+        File { scanner, version, db: 0, deadline: None, has_metadata: false, next_db: 0, each };
     while file.next()? {}
     file.check_sum().map(|()| file.next_db)
 }
@@ -76,6 +78,7 @@ struct File<'e, R> {
     db: u32,
     /// Of the next key.
     deadline: Option<Millis>,
+    has_metadata: bool,
     next_db: u32,
     each: &'e mut dyn FnMut(Record) -> io::Result<()>,
 }
@@ -101,13 +104,16 @@ impl<R: BufRead> File<'_, R> {
             AUXILIARY => self.auxiliary()?,
             FREQUENCY => scanner.bytes(1)?,
             IDLE => scanner.lengths(1)?,
-            MODULE_STATE => scanner.lengths(3).and_then(|()| scanner.skip_module_items())?,
+            MODULE_STATE => self.module_state()?,
             LIBRARY => (self.each)(Record::Library(scanner.text()?))?,
             SLOT_INFO => scanner.lengths(3)?,
             KEY_METADATA if is_valkey => {
                 return Err(scanner.damage("slots were on their way to this Valkey; let that end"));
             }
-            KEY_METADATA => scanner.each(|it| it.bytes(4).and_then(|()| it.skip_module_items()))?,
+            KEY_METADATA => scanner.each(|it| {
+                self.has_metadata = true;
+                it.bytes(4).and_then(|()| it.skip_module_items())
+            })?,
             kind => self.key(kind)?,
         }
         Ok(true)
@@ -119,6 +125,15 @@ impl<R: BufRead> File<'_, R> {
             self.next_db = number::parse_u64(&value).and_then(|db| db.try_into().ok()).unwrap_or(0);
         }
         Ok(())
+    }
+
+    fn module_state(&mut self) -> io::Result<()> {
+        let module = module::describe(self.scanner.length()?);
+        self.scanner.lengths(2)?;
+        if !self.scanner.skip_module_state()? {
+            return Ok(());
+        }
+        (self.each)(Record::Omitted(format!("module data of {module}, such as search indexes")))
     }
 
     fn check_sum(&mut self) -> io::Result<()> {
@@ -135,6 +150,12 @@ impl<R: BufRead> File<'_, R> {
 
     fn key(&mut self, kind: u8) -> io::Result<()> {
         let key = Key { db: self.db, name: self.scanner.text()?, deadline: self.deadline.take() };
+        if std::mem::take(&mut self.has_metadata) {
+            (self.each)(Record::LeftOut(
+                key.clone(),
+                "only the metadata that a module attached to it".into(),
+            ))?;
+        }
         let two_strings = |it: &mut Scanner<R>| it.string().and_then(|()| it.string());
         match kind {
             STRING => {
@@ -157,11 +178,15 @@ impl<R: BufRead> File<'_, R> {
                 self.collection(key, kind, |it| two_strings(it).and_then(|()| it.bytes(8)))
             }
             _ if self.is_valkey() => Err(self.unknown(kind)),
-            HASH_METADATA => {
-                self.scanner.bytes(8)?;
-                self.collection(key, kind, |it| it.lengths(1).and_then(|()| two_strings(it)))
+            HASH_METADATA | EARLY_HASH_METADATA => {
+                self.hash_header(kind)?;
+                self.collection(key, HASH_METADATA, |it| {
+                    it.lengths(1).and_then(|()| two_strings(it))
+                })
             }
-            HASH_LISTPACK_EX => self.scanner.bytes(8).and_then(|()| self.packed(key, kind)),
+            HASH_LISTPACK_EX | EARLY_HASH_LISTPACK => {
+                self.hash_header(kind).and_then(|()| self.packed(key, HASH_LISTPACK_EX))
+            }
             STREAM_4 | STREAM_5 => self.stream(key, kind),
             ARRAY => {
                 self.scanner.skip_array()?;
@@ -169,6 +194,15 @@ impl<R: BufRead> File<'_, R> {
             }
             _ => Err(self.unknown(kind)),
         }
+    }
+
+    /// Reads the base expiry time of a hash, or supplies one if the format has none.
+    fn hash_header(&mut self, kind: u8) -> io::Result<()> {
+        if kind >= HASH_METADATA {
+            return self.scanner.bytes(8);
+        }
+        self.scanner.kept.extend(EARLY_HASH_HEADER);
+        Ok(())
     }
 
     fn unknown(&self, kind: u8) -> io::Error {

@@ -17,7 +17,7 @@ use super::output::{VERSION, VERSION_WITH_FIELD_DEADLINES, VERSION_WITH_STREAMS}
 use super::value::Source;
 use super::{HASH_2, HASH_METADATA, LIBRARY, Output, STRING, Sink, VERSION_MAX};
 use crate::export::{count, for_each_key};
-use crate::{DATABASES, Result, scripting};
+use crate::{Result, databases, scripting};
 
 const FACT: u8 = 250;
 const SIZES: u8 = 251;
@@ -60,7 +60,8 @@ pub fn save(views: &[View<'_>], index: Option<u64>, target: Target, sink: Sink<'
 }
 
 fn magic(views: &[View<'_>], has_libraries: bool, target: Target) -> String {
-    let has = |of: fn(&View<'_>) -> u64| (0..DATABASES).any(|db| count(views, db, of) > 0);
+    let used = databases::in_use(views);
+    let has = |of: fn(&View<'_>) -> u64| used.iter().any(|db| count(views, *db, of) > 0);
     let version = match (has(|view| view.field_deadline_count()), target) {
         (true, Target::Valkey) => return format!("VALKEY{VERSION_MAX:03}"),
         (true, Target::Redis) => VERSION_WITH_FIELD_DEADLINES,

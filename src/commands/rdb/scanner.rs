@@ -162,6 +162,17 @@ impl<R: BufRead> Scanner<R> {
         Ok(())
     }
 
+    /// Skips the global state of a module. Returns whether it has content: an unused module writes only zeros.
+    pub fn skip_module_state(&mut self) -> io::Result<bool> {
+        let mut has_content = false;
+        self.forget();
+        while self.module_item()? {
+            has_content |= self.kept[1..].iter().any(|byte| *byte != 0);
+            self.forget();
+        }
+        Ok(has_content)
+    }
+
     /// An array of Redis 8.8, of which nothing is kept.
     pub fn skip_array(&mut self) -> io::Result<()> {
         let (count, has_cursor) = (self.length()?, self.length()? != 0);

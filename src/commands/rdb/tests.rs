@@ -109,6 +109,18 @@ fn a_changed_byte_is_noticed() {
     assert!(refusal(b"short".to_vec()).to_string().contains("checksum"));
 }
 
+#[test]
+fn the_version_tells_early_redis_hashes_from_valkey_hashes() {
+    let valkey: &[u8] = b"\x16\x01\x01a\x01x\x09\0\0\0\0\0\0\0\x50\0";
+    let plain = b"\x16\x01\x09\x01a\x01x\x0c\0";
+    let packed = b"\x17\x0f\x0f\0\0\0\x03\0\x81a\x02\x81x\x02\x09\x01\xff\x0c\0";
+    for body in [valkey, plain, packed] {
+        let payload = [body, &crc64::crc64(body).to_le_bytes()].concat().into();
+        let expected = Value::Hash(vec![("a".into(), "x".into(), Some(9))]);
+        assert_eq!(decode(&portable(&payload), &Steps::default()), Ok(expected));
+    }
+}
+
 /// A few bytes may claim to be a large value.
 #[test]
 fn what_is_unpacked_is_charged_before() {
@@ -120,8 +132,8 @@ fn what_is_unpacked_is_charged_before() {
 
 proptest! {
     #[test]
-    fn no_payload_makes_it_panic(kind in 0..=25_u8, body in vec(any::<u8>(), 0..80)) {
-        let _ = decode(&sealed([&[kind][..], &body].concat()), &Steps::default());
+    fn no_payload_makes_it_panic(kind in 0..=27_u8, body in vec(any::<u8>(), 0..80)) {
+        let _ = decode(&portable(&sealed([&[kind][..], &body].concat())), &Steps::default());
     }
 
     #[test]

@@ -76,3 +76,32 @@ fn a_filter_or_sketch_with_a_wrong_number_is_refused_or_works() {
         }
     }
 }
+
+/// Dumped by Redis 8.8: two entries, an idempotent producer, and a pending entry that XNACK has released.
+const REDIS_8_8_STREAM: &[u8] = b"\x1b\x01\x10\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x0166\0\0\0\x11\0\x02\x01\0\x01\x01\x01\
+    \x81a\x02\0\x01\x02\x01\0\x01\0\x01\x81b\x02\x04\x01\0\x01\xf4\xd9Tx\xcd\xa2\x01\0\0\t\xdf\xff\x02\x01\x01\x81c\x02\
+    \x81d\x02\x06\x01\xff\x02\x81\0\0\x01\xa2\xcdxT\xda\0\x01\x01\0\0\x02\x01\x01g\x01\x01\x01\x01\0\0\0\0\0\0\0\x01\
+    \0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\0\x01\x01\x01c\xd2Tx\xcd\xa2\x01\0\0\xd2Tx\xcd\xa2\x01\0\0\0\x01\0\0\0\0\0\0\0\x01\
+    \0\0\0\0\0\0\0\x01@d@d\x01\x01p\x01\x01i\x81\0\0\x01\xa2\xcdxT\xda\0\x01\0\x0e\0eJ,\xf8\x7f\x90Lk";
+
+#[test]
+fn streams_of_redis_8_8_are_restored_from_level_5() {
+    let mut keyspace = Keyspace::new();
+    let mut restore = |level, key: &'static str, payload| {
+        let request = ["RESTORE".into(), key.into(), "0".into(), payload];
+        let (reply, _) = keyspace.commit(|txn| {
+            txn.set_level(level);
+            crate::run(txn, &request)
+        });
+        reply
+    };
+    let payload = bytes::Bytes::from_static(REDIS_8_8_STREAM);
+    let refusal = Reply::Error(crate::errors::refuse("ERR Bad data format"));
+    assert_eq!(restore(4, "direct", payload.clone()), refusal);
+    assert_eq!(restore(4, "converted", crate::rdb::portable(&payload)), Reply::OK);
+    assert_eq!(restore(5, "direct", payload), Reply::OK);
+    for key in ["direct", "converted"] {
+        assert_eq!(keyspace.ask(&format!("XLEN {key}")), Reply::Integer(2));
+        assert_eq!(keyspace.ask(&format!("XACK {key} g 1-1")), Reply::Integer(1));
+    }
+}
