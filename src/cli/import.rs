@@ -1,25 +1,27 @@
 //! `talus import …`: keys of a file or of another server, into a running cluster or into the data for a new one.
 
-use std::fs::{self, DirBuilder, File};
-use std::io::{self, BufRead, BufReader, ErrorKind};
-use std::os::unix::fs::DirBuilderExt;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
+use indicatif::ProgressBar;
 use storage::STRING_BYTES_MAX;
 
 use super::cluster;
-use super::progress::{self, bar};
+use super::progress;
 use super::say;
+use super::scratch::Scratch;
 use talus_admin::failure::{Failure, data_failure};
 use talus_base::config::value::{Bytes, Value};
 use talus_base::identity::Seed;
-use talus_commands::rdb;
-use talus_migrate::scan::{self, Place, Server, Worker};
+use talus_commands::{databases, rdb};
+use talus_migrate::dataset::{Dataset, Purpose};
+use talus_migrate::scan::{self, Place};
 use talus_migrate::{
-    Connection, DryRun, Endpoint, Local, OnConflict, Remote, Report, Selection, Target, Throttle,
-    about, aof,
+    Connection, DryRun, Endpoint, Local, Omissions, OnConflict, Remote, Report, Selection, Target,
+    Throttle, about, aof, input,
 };
 
 pub const SOURCE_HELP: &str = "Source server: redis[s]://[[USER]:PASSWORD@]HOST[:PORT]. Optional query parameters: \
@@ -27,6 +29,26 @@ pub const SOURCE_HELP: &str = "Source server: redis[s]://[[USER]:PASSWORD@]HOST[
 
 /// The exit code when all has arrived but what is named as left out.
 const INCOMPLETE: u8 = 2;
+const SCRATCH_FLAG: &str = "--scratch-dir";
+
+#[derive(Args)]
+pub struct Backends {
+    /// File with the password of the servers behind a Codis proxy; an empty file means none [default: the
+    /// proxy's password]
+    #[arg(long, value_name = "FILE")]
+    backend_password_file: Option<PathBuf>,
+}
+
+impl Backends {
+    /// Connects to all servers that hold the data of `seed`.
+    pub fn discover(&self, seed: &Endpoint, purpose: Purpose) -> io::Result<Dataset> {
+        let read = |path: &Path| {
+            talus_base::config::text::read_to_string(path).map_err(about(path.display()))
+        };
+        let password = self.backend_password_file.as_deref().map(read).transpose()?;
+        Dataset::discover(seed, password.as_deref().map(str::trim), purpose)
+    }
+}
 
 #[derive(Args)]
 pub struct Import {
@@ -51,6 +73,9 @@ pub struct Import {
     /// Maximum import rate per second, such as 20mb; each element counts as its size plus 128 bytes
     #[arg(long, global = true, value_name = "SIZE", value_parser = size)]
     rate: Option<u64>,
+    /// Append a line to this file for every item that is left out; the summary names only the first ten
+    #[arg(long, global = true, value_name = "FILE")]
+    left_out_file: Option<PathBuf>,
     #[command(subcommand)]
     source: Source,
 }
@@ -59,24 +84,28 @@ pub struct Import {
 enum Source {
     /// Import a Redis or Valkey RDB file
     Rdb {
-        /// RDB file to import
+        /// RDB file to import, or - for standard input; may be compressed with gzip
         #[arg(value_name = "FILE")]
         file: PathBuf,
+        /// Directory in which piped input is saved for validation [default: the system's temporary directory,
+        /// or else $TALUS_NODE__DATA_DIR]
+        #[arg(long, value_name = "DIR")]
+        scratch_dir: Option<PathBuf>,
     },
     /// Import an append-only file (AOF), an AOF manifest, or a directory containing one
     Aof {
-        /// AOF file, manifest or directory to import
+        /// AOF file, manifest or directory to import, or - for standard input; files may be compressed with gzip
         #[arg(value_name = "FILE")]
         file: PathBuf,
         /// Skip and count unsupported commands instead of failing at the first one
         #[arg(long)]
         skip_unknown_commands: bool,
         /// Directory in which the AOF is replayed first; needs disk space for the whole data set [default: the
-        /// system's temporary directory]
+        /// system's temporary directory, or else $TALUS_NODE__DATA_DIR]
         #[arg(long, value_name = "DIR")]
         scratch_dir: Option<PathBuf>,
     },
-    /// Import from a running server with SCAN: Pika, Kvrocks, or a Redis that does not allow replication
+    /// Import from a running server or cluster by scanning its keys: Redis, Redis Cluster, Pika, Codis or Kvrocks
     Scan {
         #[arg(value_name = "URL", help = SOURCE_HELP)]
         source: String,
@@ -86,6 +115,8 @@ enum Source {
         /// Save progress to this file, and resume from it if it exists; it is deleted on completion
         #[arg(long, value_name = "FILE")]
         resume: Option<PathBuf>,
+        #[command(flatten)]
+        backends: Backends,
     },
 }
 
@@ -102,6 +133,9 @@ struct Run {
     destination: Destination,
     selection: Selection,
     throttle: Throttle,
+    omissions: Omissions,
+    /// The number of databases at the destination.
+    databases: u32,
 }
 
 impl Import {
@@ -112,19 +146,34 @@ impl Import {
             return Err(Failure::new("--resume cannot be combined with --dry-run or --data-dir"));
         }
         let selection = Selection { databases: self.db.clone(), pattern: self.pattern.clone() };
-        let run =
-            Run { destination: self.destination()?, selection, throttle: Throttle::new(self.rate) };
+        let omissions = self
+            .left_out_file
+            .as_deref()
+            .map(Omissions::append_to)
+            .transpose()?
+            .unwrap_or_default();
+        let (destination, throttle) = (self.destination()?, Throttle::new(self.rate));
+        let run = Run {
+            databases: destination.databases()?,
+            destination,
+            selection,
+            throttle,
+            omissions,
+        };
         let report = match &self.source {
-            Source::Rdb { file } => run.rdb(file).map_err(about(file.display()))?,
-            Source::Aof { file, skip_unknown_commands, scratch_dir } => {
-                let scratch =
-                    Scratch::new(&scratch_dir.clone().unwrap_or_else(std::env::temp_dir))?;
-                run.aof(file, *skip_unknown_commands, &scratch.0)?
+            Source::Rdb { file, scratch_dir } => {
+                run.rdb(file, scratch_dir.as_deref()).map_err(about(file.display()))?
             }
-            Source::Scan { source, parallel, resume } => {
-                let source = endpoint(source)?;
-                let resume = resume.as_deref().map(|path| run.resume(path, &source)).transpose()?;
-                run.scan((0..*parallel).map(|_| Connection::open(&source)), resume.as_ref())?
+            Source::Aof { file, skip_unknown_commands, scratch_dir } => {
+                let scratch = Scratch::new(scratch_dir.as_deref(), SCRATCH_FLAG)?;
+                run.aof(file, *skip_unknown_commands, scratch.path())?
+            }
+            Source::Scan { source, parallel, resume, backends } => {
+                let seed = endpoint(source)?;
+                let source = backends.discover(&seed, Purpose::Copy)?;
+                let resume =
+                    resume.as_deref().map(|path| run.resume(path, &seed, &source)).transpose()?;
+                run.scan(source, *parallel, resume.as_ref())?
             }
         };
         let next = run.destination.finish(self.data_dir.as_deref())?;
@@ -144,13 +193,24 @@ impl Import {
     }
 }
 
+fn connect(target: &Endpoint) -> io::Result<Connection> {
+    let mut connection = Connection::open(target)?;
+    // A refusal loses nothing: a write that is redirected fails the import.
+    connection.request_forwarding().map(|_| connection)
+}
+
 impl Destination {
+    fn databases(&self) -> io::Result<u32> {
+        match self {
+            Self::Cluster(endpoint, _) => connect(endpoint)?.count_databases(),
+            Self::Nowhere | Self::Seed(..) => Ok(databases::MAX),
+        }
+    }
+
     fn open(&self) -> io::Result<Box<dyn Target>> {
         Ok(match self {
             Self::Nowhere => Box::new(DryRun),
-            Self::Cluster(endpoint, policy) => {
-                Box::new(Remote::new(Connection::open(endpoint)?, *policy))
-            }
+            Self::Cluster(endpoint, policy) => Box::new(Remote::new(connect(endpoint)?, *policy)),
             Self::Seed(store, _) => Box::new(store.share()),
         })
     }
@@ -169,71 +229,102 @@ impl Destination {
 
 impl Run {
     fn open(&self) -> io::Result<talus_migrate::Import<'_>> {
-        Ok(talus_migrate::Import::new(self.destination.open()?, &self.selection, &self.throttle))
+        let Self { destination, databases, selection, throttle, omissions } = self;
+        Ok(talus_migrate::Import::new(
+            destination.open()?,
+            *databases,
+            selection,
+            throttle,
+            omissions,
+        ))
     }
 
-    fn rdb(&self, path: &Path) -> io::Result<Report> {
+    fn rdb(&self, path: &Path, scratch_dir: Option<&Path>) -> io::Result<Report> {
+        let mut file = input::open(path)?;
         // The checksum comes last, and a cluster cannot take back what it has been given.
         if let Destination::Cluster(..) = self.destination {
-            let unlimited = Throttle::new(None);
-            read_rdb(
-                path,
-                "checking",
-                talus_migrate::Import::new(Box::new(DryRun), &self.selection, &unlimited),
-            )?;
+            if !file.metadata()?.is_file() {
+                file = spool(file, scratch_dir)?;
+            }
+            let (start, throttle, omissions) =
+                (file.stream_position()?, Throttle::new(None), Omissions::default());
+            let check = talus_migrate::Import::new(
+                Box::new(DryRun),
+                self.databases,
+                &self.selection,
+                &throttle,
+                &omissions,
+            );
+            read_rdb(&file, "checking", check)?;
+            file.seek(SeekFrom::Start(start))?;
         }
-        read_rdb(path, "reading", self.open()?)
+        read_rdb(&file, "reading", self.open()?)
     }
 
     fn aof(&self, path: &Path, skips_unknown_commands: bool, scratch: &Path) -> io::Result<Report> {
         let files = aof::files(path).map_err(about(path.display()))?;
         let bar = bar("replaying", files.iter().flat_map(fs::metadata).map(|it| it.len()).sum());
         let store = Local::create(scratch)?;
-        let left_out =
-            aof::replay(&files, skips_unknown_commands, &store, |file| bar.wrap_read(file))?;
+        let watch = |file| bar.wrap_read(file);
+        let left_out = aof::replay(&files, skips_unknown_commands, &store, &self.omissions, watch)?;
         drop(bar);
         let mut report = Report { left_out, ..Report::default() };
-        report.add(self.scan([Ok(store.share()), Ok(store)].into_iter(), None)?);
+        report.add(self.scan(Dataset::of_store(store)?, 2, None)?);
         Ok(report)
     }
 
-    fn resume<'r>(&self, path: &'r Path, source: &Endpoint) -> io::Result<Resume<'r>> {
-        let process = Connection::open(source)?.process()?;
-        Ok(Resume { path, scan: format!("{source}, {process}, {:?}", self.selection) })
+    fn resume<'r>(
+        &self,
+        path: &'r Path,
+        seed: &Endpoint,
+        source: &Dataset,
+    ) -> io::Result<Resume<'r>> {
+        Ok(Resume { path, scan: format!("{seed}, {}, {:?}", source.identity()?, self.selection) })
     }
 
-    fn scan<S: Server + Send>(
+    fn scan(
         &self,
-        sources: impl Iterator<Item = io::Result<S>>,
+        mut source: Dataset,
+        parallel: u8,
         resume: Option<&Resume<'_>>,
     ) -> io::Result<Report> {
-        let workers = sources.map(|source| Worker::new(source?, self.open()?));
-        let (mut workers, counter) = (workers.collect::<io::Result<Vec<_>>>()?, progress::keys());
+        let mut imports = (0..parallel).map(|_| self.open()).collect::<io::Result<Vec<_>>>()?;
         let from = resume.map(|it| it.load().map_err(about(it.path.display()))).transpose()?;
-        let report = scan::copy(&mut workers, &self.selection, from.flatten(), |place, report| {
-            counter.set_position(report.keys);
+        let counter = progress::keys();
+        let passed = |place: &Place, keys| {
+            counter.set_position(keys);
             resume.into_iter().try_for_each(|it| it.save(place).map_err(about(it.path.display())))
-        })?;
-        // There is none if one round was all.
+        };
+        let report =
+            scan::copy(&mut source, &mut imports, &self.selection, from.flatten(), passed)?;
+        // There is none if no database was selected.
         resume.into_iter().for_each(|it| drop(fs::remove_file(it.path)));
         Ok(report)
     }
 }
 
+/// The size of a pipe is reported as 0.
+fn bar(doing: &'static str, bytes: u64) -> ProgressBar {
+    if bytes == 0 { progress::bytes() } else { progress::bar(doing, bytes) }
+}
+
+/// Saves a pipe in a temporary file, so that it can be read twice.
+fn spool(pipe: File, scratch_dir: Option<&Path>) -> io::Result<File> {
+    let mut file = Scratch::new(scratch_dir, SCRATCH_FLAG)?.into_file()?;
+    io::copy(&mut progress::bytes().wrap_read(pipe), &mut file).map_err(about(format!(
+        "cannot copy the input to a temporary file (see {SCRATCH_FLAG})"
+    )))?;
+    file.rewind().map(|()| file)
+}
+
 fn read_rdb(
-    path: &Path,
+    file: &File,
     doing: &'static str,
     mut import: talus_migrate::Import<'_>,
 ) -> io::Result<Report> {
-    let file = File::open(path)?;
-    let mut input =
-        BufReader::with_capacity(1 << 20, bar(doing, file.metadata()?.len()).wrap_read(file));
+    let mut input = input::decompress(bar(doing, file.metadata()?.len()).wrap_read(file), "rdb")?;
     rdb::read_file(&mut input, STRING_BYTES_MAX, &mut |record| import.put(record))?;
-    if matches!(input.fill_buf()?, [b'*' | b'#', ..]) {
-        return Err(io::Error::other(
-            "the file is an AOF with an RDB preamble; use `talus import aof`",
-        ));
-    }
+    input::finish_rdb(input)?;
     import.flush()
 }
 
@@ -261,24 +352,6 @@ impl Resume<'_> {
     fn save(&self, place: &Place) -> io::Result<()> {
         let content = serde_json::to_vec(&(&self.scan, place))?;
         raft::replace_file(&std::path::absolute(self.path)?, &content)
-    }
-}
-
-/// A directory that only this user may look into, and that is removed when it is dropped.
-struct Scratch(PathBuf);
-
-impl Scratch {
-    fn new(below: &Path) -> io::Result<Self> {
-        let dir = below.join(format!("talus-import-{:08x}", rand::random::<u32>()));
-        DirBuilder::new().mode(0o700).create(&dir).map_err(about(below.display()))?;
-        Ok(Self(dir))
-    }
-}
-
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        // Nothing more can be done about what stays.
-        let _ = fs::remove_dir_all(&self.0);
     }
 }
 

@@ -5,13 +5,13 @@
 //! all that the cluster has, and a second run would count every INCR again.
 
 use std::fs::{self, File};
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, BufRead, Read};
 use std::path::{Path, PathBuf};
 
 use storage::STRING_BYTES_MAX;
 
 use super::commands::{Commands, unknown};
-use super::{Local, Tally, Target, about, invalid};
+use super::{Local, Omissions, Tally, Target, about, input, invalid};
 use talus_commands::rdb::{self, Record};
 
 /// Of a command or a transaction: Redis's `client-query-buffer-limit`.
@@ -57,34 +57,56 @@ pub fn replay<R: Read>(
     files: &[PathBuf],
     skips_unknown_commands: bool,
     store: &Local,
+    omissions: &Omissions,
     watch: impl Fn(File) -> R,
 ) -> io::Result<Tally> {
-    let mut replay =
-        Replay { store: store.share(), skips_unknown_commands, left_out: Tally::default() };
+    let mut replay = Replay {
+        store: store.share(),
+        skips_unknown_commands,
+        omissions,
+        left_out: Tally::default(),
+    };
     for (path, number) in files.iter().zip(1..) {
-        let input = File::open(path).map(|file| BufReader::with_capacity(1 << 20, watch(file)));
-        match input.and_then(|input| replay.file(input)).map_err(about(path.display()))? {
-            0 => {}
-            // So it is after a crash, and Redis loads it, too.
-            bytes if number == files.len() => {
-                let path = path.display();
-                replay
-                    .left_out
-                    .note(format_args!("the last {bytes} bytes of {path}: the file is truncated"));
-            }
-            _ => return Err(invalid(format!("{}: the file is truncated", path.display()))),
-        }
+        replay.path(path, number == files.len(), &watch).map_err(about(path.display()))?;
     }
     Ok(replay.left_out)
 }
 
-struct Replay {
+struct Replay<'r> {
     store: Local,
     skips_unknown_commands: bool,
+    omissions: &'r Omissions,
     left_out: Tally,
 }
 
-impl Replay {
+impl Replay<'_> {
+    fn path<R: Read>(
+        &mut self,
+        path: &Path,
+        is_last: bool,
+        watch: impl Fn(File) -> R,
+    ) -> io::Result<()> {
+        let file = input::open(path)?;
+        let is_pipe = !file.metadata()?.is_file();
+        let mut input = input::decompress(watch(file), "aof")?;
+        if is_pipe && input.fill_buf()?.is_empty() {
+            return Err(invalid("the input is empty; check the command that produces it"));
+        }
+        match self.file(input)? {
+            0 => Ok(()),
+            // A broken pipe may have lost any amount of data.
+            _ if is_pipe => Err(invalid(
+                "the input is truncated; if the AOF itself ends within a command, import it from a file",
+            )),
+            // A crash leaves such a file, and Redis loads it too.
+            bytes if is_last => self.omissions.note(
+                &mut self.left_out,
+                format_args!("the last {bytes} bytes of {}: the file is truncated", path.display()),
+            ),
+            _ => Err(invalid("the file is truncated")),
+        }
+    }
+
     /// Returns how many bytes at its end are no whole command or transaction.
     fn file(&mut self, mut input: impl BufRead) -> io::Result<u64> {
         if rdb::is_rdb(input.fill_buf()?) {
@@ -108,7 +130,7 @@ impl Replay {
 
     fn record(&mut self, record: Record) -> io::Result<()> {
         match super::import::left_out(&record) {
-            Some(what) => self.left_out.note(what),
+            Some(what) => self.omissions.note(&mut self.left_out, what)?,
             None if super::import::has_place(&record) => self.store.put(record)?,
             None => {}
         }
@@ -116,7 +138,7 @@ impl Replay {
     }
 
     fn skip(&mut self, command: &str) -> io::Result<()> {
-        self.left_out.note(command);
+        self.omissions.note(&mut self.left_out, command)?;
         if self.skips_unknown_commands { Ok(()) } else { Err(unknown(command)) }
     }
 }

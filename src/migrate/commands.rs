@@ -1,19 +1,23 @@
 //! The commands that Redis writes to its AOF and sends to its replicas, as the requests that have their effects here.
 
+mod translate;
+
 use std::io;
 
 use bytes::{Bytes, BytesMut};
 use resp::{Decoder, Limits, Request, number};
 
+use super::import::missing_database;
 use super::invalid;
-use talus_commands::DATABASES;
+use talus_commands::databases;
+use translate::translate;
 
 /// What is applied together: one command, or a transaction.
 #[derive(Debug, Default, PartialEq)]
 pub struct Unit {
     /// Each with its database. None, if the command changes no data.
     pub requests: Vec<(u32, Request)>,
-    /// Commands that do not exist here, for people.
+    /// Descriptions of the commands whose name or options are not supported.
     pub unknown: Vec<String>,
     /// The offset of its last byte, and the database that is selected there.
     pub offset: u64,
@@ -31,6 +35,7 @@ pub struct Commands {
     unit: Unit,
     is_in_transaction: bool,
     unit_bytes_max: usize,
+    databases: u32,
 }
 
 impl Commands {
@@ -51,9 +56,16 @@ impl Commands {
             unit,
             is_in_transaction: false,
             unit_bytes_max,
+            databases: databases::MAX,
         }
     }
 
+    /// Makes a write to a database that the target lacks an error.
+    pub fn with_databases(self, databases: u32) -> Self {
+        Self { databases, ..self }
+    }
+
+    /// Appends received bytes.
     pub fn feed(&mut self, bytes: &[u8]) {
         self.buffer.extend_from_slice(bytes);
         self.end += bytes.len() as u64;
@@ -65,6 +77,7 @@ impl Commands {
     }
 
     /// The next unit, if all of it has come.
+    #[expect(clippy::should_implement_trait, reason = "more units can follow a `None`")]
     pub fn next(&mut self) -> io::Result<Option<Unit>> {
         self.read().map_err(|why| invalid(format!("{why}, after byte {}", self.offset)))
     }
@@ -86,7 +99,7 @@ impl Commands {
         Ok(None)
     }
 
-    fn take(&mut self, mut request: Request) -> Result<(), String> {
+    fn take(&mut self, request: Request) -> Result<(), String> {
         match &request[0].to_ascii_lowercase()[..] {
             b"multi" => self.is_in_transaction = true,
             b"exec" => self.is_in_transaction = false,
@@ -96,60 +109,17 @@ impl Commands {
             }
             // The last are notes in an AOF.
             b"ping" | b"replconf" | b"publish" | b"spublish" | [b'#', ..] => {}
-            _ if self.db >= DATABASES => {
-                return Err(format!("database {} is out of range", self.db));
+            _ if self.db >= self.databases => {
+                let why = missing_database(self.db, self.databases);
+                return Err(format!("database {} is out of range: {why}", self.db));
             }
-            b"msetex" => {
-                let sets = as_sets(&request).ok_or("MSETEX is damaged")?;
-                self.unit.requests.extend(sets.into_iter().map(|set| (self.db, set)));
-            }
-            _ if talus_commands::find(&request).is_err() => self.unit.unknown.push(shown(&request)),
-            name => {
-                match name {
-                    b"xadd" | b"xtrim" => remove_limit(&mut request),
-                    b"set" => remove_comparison(&mut request),
-                    _ => {}
-                }
-                self.unit.requests.push((self.db, request));
+            _ => {
+                let requests = translate(request, &mut self.unit.unknown);
+                self.unit.requests.extend(requests.into_iter().map(|request| (self.db, request)));
             }
         }
         Ok(())
     }
-}
-
-/// Redis makes a rough trim an exact one, but leaves its LIMIT, which it overlooks when a master says it.
-fn remove_limit(request: &mut Request) {
-    let mut at = 2;
-    while let [option, value, ..] = request.get(at..).unwrap_or_default() {
-        match &option.to_ascii_lowercase()[..] {
-            b"nomkstream" => at += 1,
-            b"maxlen" | b"minid" => at += 2 + usize::from(value == "=" || value == "~"),
-            b"limit" => drop(request.drain(at..at + 2)),
-            _ => return,
-        }
-    }
-}
-
-fn is_among(word: &Bytes, options: &[&str]) -> bool {
-    options.iter().any(|option| word.eq_ignore_ascii_case(option.as_bytes()))
-}
-
-/// Later versions let SET compare the old value. A master passes on only what has succeeded.
-fn remove_comparison(set: &mut Request) {
-    let compares = |at: &usize| is_among(&set[*at], &["ifeq", "ifne", "ifdeq", "ifdne"]);
-    if let Some(at) = (3..set.len() - 1).find(compares) {
-        set.drain(at..at + 2);
-    }
-}
-
-/// `MSETEX count key value ... option ...`, whose condition has held likewise.
-fn as_sets(msetex: &[Bytes]) -> Option<Vec<Request>> {
-    let count = usize::try_from(number::parse_u64(msetex.get(1)?)?).ok()?;
-    let (pairs, options) = msetex[2..].split_at_checked(count.checked_mul(2)?)?;
-    let options = Vec::from_iter(options.iter().filter(|it| !is_among(it, &["nx", "xx"])).cloned());
-    let set = |pair: &[Bytes]| [&["SET".into()], pair, &options].concat();
-    // They are repeated for every key: KEEPTTL, or a deadline.
-    (options.len() <= 2).then(|| pairs.chunks(2).map(set).collect())
 }
 
 /// The name of a request and its first argument, which is a key more often than not.
@@ -161,6 +131,6 @@ pub fn shown(request: &[Bytes]) -> String {
 /// The error of a command that does not exist here.
 pub fn unknown(command: &str) -> io::Error {
     invalid(format!(
-        "unsupported command `{command}`; use --skip-unknown-commands to skip such commands"
+        "unsupported command `{command}` (unknown name or option); use --skip-unknown-commands to skip such commands"
     ))
 }

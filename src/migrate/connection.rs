@@ -10,6 +10,7 @@ use rustls::{ClientConnection, StreamOwned};
 
 use super::server::{self, Server, strange};
 use super::{Endpoint, about};
+use talus_commands::databases;
 
 const CONNECT_MAX: Duration = Duration::from_secs(3);
 /// How long a server may be silent: Redis's `repl-timeout`.
@@ -109,6 +110,26 @@ impl Connection {
         Ok(Vec::from_iter(info.lines().filter(is_id)).join(" "))
     }
 
+    /// Counts the server's databases with `SELECT`, since `CONFIG` may be forbidden. If `SELECT` is forbidden too,
+    /// the result is the maximum, and the first use of another database fails.
+    pub fn count_databases(mut self) -> io::Result<u32> {
+        let (mut low, mut high) = (1, databases::MAX);
+        while low < high {
+            let db = u32::midpoint(low, high);
+            match self.try_ask(request!["SELECT", db])? {
+                Reply::Error(error) if error.to_string().contains("out of range") => high = db,
+                Reply::Error(_) => break,
+                _ => low = db + 1,
+            }
+        }
+        Ok(high)
+    }
+
+    /// Asks a Talus node that redirects clients to serve all keys on this connection, and returns its reply.
+    pub fn request_forwarding(&mut self) -> io::Result<Reply> {
+        self.try_ask(request!["CLIENT", "ROUTING", "FORWARD"])
+    }
+
     /// A section of INFO.
     pub(super) fn info(&mut self, section: &'static str) -> io::Result<String> {
         let text = server::bytes(&self.ask(request!["INFO", section])?);
@@ -123,7 +144,7 @@ impl Server for Connection {
         replies.map_err(about(&self.name))
     }
 
-    /// Database 0 is always among them: Pika and Kvrocks count keys only when they are told to.
+    /// Database 0 is always among them: Kvrocks counts keys only on request.
     fn databases(&mut self) -> io::Result<Vec<u32>> {
         let info = self.info("keyspace")?;
         let number = |line: &str| line.strip_prefix("db")?.split([':', ' ']).next()?.parse().ok();
@@ -160,6 +181,6 @@ pub fn broken(error: io::Error) -> io::Error {
         ErrorKind::WouldBlock | ErrorKind::TimedOut => {
             io::Error::other("timed out waiting for a reply")
         }
-        _ => io::Error::other(error.to_string()),
+        _ => io::Error::other(talus_base::tls::explained(error).to_string()),
     }
 }

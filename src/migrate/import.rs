@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use storage::Millis;
 
-use super::{Tally, invalid};
+use super::{Omissions, Tally, invalid};
 use talus_base::clock;
-use talus_commands::DATABASES;
-use talus_commands::rdb::{Part, Record};
+use talus_commands::databases;
+use talus_commands::rdb::{Key, Part, Record};
 
 /// Where records go.
 pub trait Target: Send {
@@ -130,27 +130,49 @@ pub struct Import<'i> {
     target: Box<dyn Target>,
     selection: &'i Selection,
     throttle: &'i Throttle,
+    omissions: &'i Omissions,
+    databases: u32,
+    /// The key whose parts are being written.
+    unfinished: Option<Key>,
     /// What has expired by then is left behind. It is one time, so that all parts of a value fare alike.
     begun: Millis,
     report: Report,
 }
 
 impl<'i> Import<'i> {
-    /// One that has had nothing yet.
-    pub fn new(target: Box<dyn Target>, selection: &'i Selection, throttle: &'i Throttle) -> Self {
+    /// Starts an import into a target that has `databases` databases.
+    pub fn new(
+        target: Box<dyn Target>,
+        databases: u32,
+        selection: &'i Selection,
+        throttle: &'i Throttle,
+        omissions: &'i Omissions,
+    ) -> Self {
         Self {
             target,
             selection,
             throttle,
+            omissions,
+            databases,
+            unfinished: None,
             begun: clock::wall_clock_ms(),
             report: Report::default(),
         }
     }
 
     /// Hands a record on, if it is wanted.
-    pub fn put(&mut self, mut record: Record) -> io::Result<()> {
+    pub fn put(&mut self, record: Record) -> io::Result<()> {
         if !self.admits(&record) {
             return Ok(());
+        }
+        let Some(mut record) = within(record, self.databases) else { return Ok(()) };
+        left_out(&record).into_iter().try_for_each(|what| self.leave_out(what))?;
+        self.unfinished = None;
+        match &record {
+            Record::Library(_) => self.report.libraries += 1,
+            Record::Whole(..) | Record::End(_) => self.report.keys += 1,
+            Record::Part(key, _) => self.unfinished = Some(key.clone()),
+            Record::LeftOut(..) | Record::Omitted(_) => {}
         }
         if let Record::Whole(_, part) | Record::Part(_, part) = &mut record {
             self.throttle.wait(part.weight());
@@ -164,25 +186,28 @@ impl<'i> Import<'i> {
         }
     }
 
-    /// Whether a record goes on; counts it either way.
+    /// Whether a record is selected and has not expired.
     fn admits(&mut self, record: &Record) -> bool {
-        let Some(key) = record.key() else {
-            self.report.libraries += u64::from(self.selection.has_functions());
-            return self.selection.has_functions();
-        };
-        let count = u64::from(!matches!(record, Record::Part(..)));
+        let Some(key) = record.key() else { return self.selection.has_functions() };
         if !(self.selection.has_database(key.db) && self.selection.has_name(&key.name)) {
             return false;
         }
-        if key.deadline.is_some_and(|deadline| deadline <= self.begun) {
-            self.report.expired += count;
-            return false;
+        let has_expired = key.deadline.is_some_and(|deadline| deadline <= self.begun);
+        self.report.expired += u64::from(has_expired && !matches!(record, Record::Part(..)));
+        !has_expired
+    }
+
+    /// Reports something that does not arrive.
+    pub(super) fn leave_out(&mut self, what: String) -> io::Result<()> {
+        self.omissions.note(&mut self.report.left_out, what)
+    }
+
+    /// Removes a partially written value and forgets the counts since the last flush, before keys are read again.
+    pub(super) fn abandon(&mut self) -> io::Result<()> {
+        if let Some(key) = self.unfinished.take() {
+            self.target.put(Record::LeftOut(key, String::new()))?;
         }
-        match left_out(record) {
-            Some(what) => self.report.left_out.note(what),
-            None => self.report.keys += count,
-        }
-        has_place(record)
+        self.flush().map(drop)
     }
 
     /// Writes all that waits, and returns what has come of it since this was last asked.
@@ -192,17 +217,38 @@ impl<'i> Import<'i> {
     }
 }
 
-/// Whether the database of a record exists here.
+/// Adapts a record to a target with `count` databases. A value in another database becomes one omission.
+pub fn within(record: Record, count: u32) -> Option<Record> {
+    match record.key().filter(|key| key.db >= count) {
+        None => Some(record),
+        Some(_) if matches!(record, Record::Part(..)) => None,
+        Some(key) => Some(Record::Omitted(format!("{key}: {}", missing_database(key.db, count)))),
+    }
+}
+
+/// Explains how a target with `count` databases can get database `db`.
+pub fn missing_database(db: u32, count: u32) -> String {
+    if db >= databases::MAX {
+        return format!("Talus supports at most {} databases", databases::MAX);
+    }
+    format!(
+        "the cluster has only {count} databases; set `databases {}` on a node and restart it",
+        db + 1
+    )
+}
+
+/// Whether the database of a record can exist at all.
 pub fn has_place(record: &Record) -> bool {
-    record.key().is_none_or(|key| key.db < DATABASES)
+    record.key().is_none_or(|key| key.db < databases::MAX)
 }
 
 /// A line for people, if this record is the last of a value that does not arrive.
 pub fn left_out(record: &Record) -> Option<String> {
     match record {
+        Record::Omitted(what) => Some(what.clone()),
         Record::LeftOut(key, why) => Some(format!("{key}: {why}")),
         Record::Whole(key, _) | Record::End(key) if !has_place(record) => {
-            Some(format!("{key}: there are only {DATABASES} databases"))
+            Some(format!("{key}: {}", missing_database(key.db, databases::MAX)))
         }
         _ => None,
     }

@@ -14,7 +14,7 @@ use super::server::Server;
 use super::{Tally, Target, invalid};
 use talus_base::clock::wall_clock_ms;
 use talus_commands::rdb::Record;
-use talus_commands::{DATABASES, Error, feature_level};
+use talus_commands::{Error, databases, feature_level};
 
 /// The log index that all in it has as its version.
 const INDEX: u64 = 1;
@@ -46,8 +46,14 @@ impl Local {
     }
 
     fn begin(store: storage::Result<Arc<Store>>) -> io::Result<Self> {
-        let mut local = Self::of(store.map_err(io::Error::other)?);
-        local.apply().map(|()| local)
+        let local = Self::of(store.map_err(io::Error::other)?);
+        local.configure(databases::allow_all).map(|()| local)
+    }
+
+    fn configure(&self, change: fn(&mut Txn<'_>)) -> io::Result<()> {
+        let mut txn = transaction(&self.store);
+        change(&mut txn);
+        self.store.commit(txn, raft::detached_record(INDEX)).map(drop).map_err(io::Error::other)
     }
 
     fn of(store: Arc<Store>) -> Self {
@@ -61,6 +67,7 @@ impl Local {
 
     /// Brings all that was flushed to the disk, in files that a node may use as they are.
     pub fn close(self) -> io::Result<()> {
+        self.configure(databases::fit)?;
         self.store.end_loading().map_err(io::Error::other)
     }
 
@@ -73,12 +80,9 @@ impl Local {
 
     fn apply(&mut self) -> io::Result<()> {
         self.weight = 0;
-        let (now, mut batch) = (wall_clock_ms(), self.batch.drain(..));
+        let mut batch = self.batch.drain(..);
         loop {
-            let (mut txn, mut spent) = (self.store.begin(), 0);
-            txn.hold_time(true);
-            txn.set_level(feature_level());
-            txn.set_entry(INDEX, now, rand::random());
+            let (mut txn, mut spent) = (transaction(&self.store), 0);
             // What a transaction writes is held until its end, and a short request may write much.
             while spent < MEMORY_BYTES as u64 / 8
                 && let Some((db, request)) = batch.next()
@@ -110,6 +114,14 @@ impl Local {
         let heard = ReplyDecoder::default().decode(&mut encoded).map_err(io::Error::other)?;
         Ok(heard.expect("all of it is there"))
     }
+}
+
+fn transaction(store: &Store) -> Txn<'_> {
+    let mut txn = store.begin();
+    txn.hold_time(true);
+    txn.set_level(feature_level());
+    txn.set_entry(INDEX, wall_clock_ms(), rand::random());
+    txn
 }
 
 /// Returns the steps that it took.
@@ -151,6 +163,6 @@ impl Server for Local {
     fn databases(&mut self) -> io::Result<Vec<u32>> {
         // Else every SCAN would sort what is not in RocksDB yet.
         self.store.drain().map_err(io::Error::other)?;
-        Ok((0..DATABASES).filter(|db| self.store.view(*db, 0).key_count() > 0).collect())
+        Ok(self.store.view(0, 0).databases())
     }
 }

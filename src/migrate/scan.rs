@@ -1,111 +1,129 @@
-//! Copies all keys that SCAN finds, by several connections at once.
+//! Copies all keys of a dataset over several connections, one database of one shard at a time.
 //!
-//! It goes in rounds: the keys of one SCAN are shared out, and when all of them are written, the place after them is
-//! one from which another run may go on.
+//! It works in rounds: one page of keys is divided among the connections. Once all of them are written, a later run
+//! can resume at the next page.
 
 use std::io;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-pub use super::server::Server;
-use super::values::Values;
-use super::{Import, Report, Selection, Tally};
+use super::dataset::{Dataset, INTERRUPTED, Position, Reader};
+use super::{Import, Report, Selection, Tally, invalid};
 use talus_commands::rdb::Record;
 
-/// So many keys are a worker's share of a round.
+/// The number of keys per connection and round.
 const SHARE: usize = 512;
 
-/// Where a scan goes on.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// Where a scan resumes.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Place {
+    #[serde(default)]
+    shard: usize,
     db: u32,
-    cursor: String,
+    #[serde(flatten)]
+    position: Position,
     /// What was left out before it: a run that fails reports nothing, so the one that ends must.
     left_out: Tally,
 }
 
-impl Place {
-    fn first_in(db: u32) -> Self {
-        Self { db, cursor: "0".into(), left_out: Tally::default() }
-    }
-}
-
-/// A connection to the source, and one to the target.
-pub struct Worker<'w, S> {
-    values: Values<S>,
-    import: Import<'w>,
-}
-
-impl<'w, S: Server> Worker<'w, S> {
-    /// Asks the source what it can be asked.
-    pub fn new(source: S, import: Import<'w>) -> io::Result<Self> {
-        Ok(Self { values: Values::to_copy(source)?, import })
-    }
-
-    fn copy(&mut self, db: u32, keys: &[Bytes]) -> io::Result<Report> {
-        self.values.read(db, keys, &mut |record| self.import.put(record))?;
-        self.import.flush()
-    }
-
-    fn copy_libraries(&mut self) -> io::Result<Report> {
-        let mut left_out = Tally::default();
-        let libraries = self.values.libraries()?.map_err(|why| left_out.note(why));
-        for source in libraries.unwrap_or_default() {
-            self.import.put(Record::Library(source))?;
-        }
-        Ok(Report { left_out, ..self.import.flush()? })
-    }
-}
-
-/// Copies from the beginning, or from a place. `passed` hears after each round where the next begins.
-pub fn copy<S: Server + Send>(
-    workers: &mut [Worker<'_, S>],
+/// Copies from the beginning or from a saved place, with one source connection per import. After each round,
+/// `passed` receives the next place and the number of keys so far.
+pub fn copy(
+    source: &mut Dataset,
+    imports: &mut [Import<'_>],
     selection: &Selection,
     from: Option<Place>,
-    mut passed: impl FnMut(&Place, &Report) -> io::Result<()>,
+    mut passed: impl FnMut(&Place, u64) -> io::Result<()>,
 ) -> io::Result<Report> {
-    let left_out = from.as_ref().map(|place| place.left_out.clone()).unwrap_or_default();
-    let mut report = Report { left_out, ..Report::default() };
-    let mut databases = workers[0].values.server.databases()?;
-    databases.retain(|db| selection.has_database(*db));
-    let mut next = from.or_else(|| databases.first().copied().map(Place::first_in));
-    while let Some(Place { db, cursor, .. }) = next {
-        let count = SHARE * workers.len();
-        let (mut keys, cursor) = workers[0].values.scan(db, &cursor.into(), count)?;
-        keys.retain(|key| selection.has_name(key));
-        share_out(workers, db, &keys)?.into_iter().for_each(|done| report.add(done));
-        next = match cursor {
-            Some(cursor) => Some(Place {
-                db,
-                cursor: String::from_utf8_lossy(&cursor).into(),
-                ..Place::first_in(db)
-            }),
-            None => databases.iter().copied().find(|later| *later > db).map(Place::first_in),
-        };
-        if let Some(next) = &mut next {
-            next.left_out.clone_from(&report.left_out);
-            passed(next, &report)?;
+    let from = from.unwrap_or_default();
+    let mut report = Report { left_out: from.left_out, ..Report::default() };
+    let first = (from.shard, from.db);
+    for (shard, db) in selected(source, selection)?.into_iter().filter(|it| *it >= first) {
+        let mut next =
+            Some(if (shard, db) == first { from.position.clone() } else { Position::default() });
+        // Kept apart, so that a restarted listing counts nothing twice.
+        let mut current = Report::default();
+        while let Some(position) = next {
+            let mut place = Place { shard, db, position, left_out: report.left_out.clone() };
+            place.left_out.add(current.left_out.clone());
+            passed(&place, report.keys + current.keys)?;
+            let mut listing = source.list((shard, db), &place.position, SHARE * imports.len())?;
+            if listing.has_restarted {
+                current = Report::default();
+            }
+            listing.gap.into_iter().try_for_each(|gap| imports[0].leave_out(gap))?;
+            for (key, why) in listing.left_out {
+                imports[0].put(Record::LeftOut(key, why))?;
+            }
+            current.add(imports[0].flush()?);
+            listing.keys.retain(|key| selection.has_name(key));
+            let share = listing.keys.len().div_ceil(imports.len()).max(1);
+            let mut shares = Vec::from_iter(listing.keys.chunks(share));
+            source.read(shard, shares.len(), |readers| {
+                copy_shares(readers, imports, db, &mut shares, &mut current)
+            })?;
+            next = listing.next;
         }
+        report.add(current);
+        source.release(shard);
     }
     if selection.has_functions() {
-        report.add(workers[0].copy_libraries()?);
+        let (libraries, missing) = source.libraries()?;
+        missing.into_iter().try_for_each(|what| imports[0].leave_out(what))?;
+        libraries.into_iter().try_for_each(|code| imports[0].put(Record::Library(code)))?;
+        report.add(imports[0].flush()?);
     }
-    Ok(report)
+    source.confirm().map(|()| report)
 }
 
-fn share_out<S: Server + Send>(
-    workers: &mut [Worker<'_, S>],
+fn selected(source: &mut Dataset, selection: &Selection) -> io::Result<Vec<(usize, u32)>> {
+    let mut databases = source.databases()?;
+    databases.retain(|(_, db)| selection.has_database(*db));
+    let absent =
+        selection.databases.iter().find(|named| databases.iter().all(|(_, db)| db != *named));
+    match absent.filter(|_| source.lists_all_databases()) {
+        Some(db) => Err(invalid(format!("the source has no database {db}; check --db"))),
+        None => Ok(databases),
+    }
+}
+
+/// Copies the shares concurrently. Those that fail remain in `shares`.
+fn copy_shares(
+    readers: &mut [Reader],
+    imports: &mut [Import<'_>],
+    db: u32,
+    shares: &mut Vec<&[Bytes]>,
+    report: &mut Report,
+) -> io::Result<()> {
+    let mut errors = Vec::new();
+    std::thread::scope(|scope| {
+        let work = readers.iter_mut().zip(imports).zip(std::mem::take(shares));
+        let threads = work.map(|((reader, import), keys)| {
+            (keys, scope.spawn(move || copy_keys(reader, import, db, keys)))
+        });
+        for (keys, thread) in Vec::from_iter(threads) {
+            match thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)) {
+                Ok(done) => report.add(done),
+                Err(error) => {
+                    shares.push(keys);
+                    errors.push(error);
+                }
+            }
+        }
+    });
+    // A permanent error must not be hidden by one that is retried.
+    errors.into_iter().min_by_key(|error| error.kind() == INTERRUPTED).map_or(Ok(()), Err)
+}
+
+fn copy_keys(
+    reader: &mut Reader,
+    import: &mut Import<'_>,
     db: u32,
     keys: &[Bytes],
-) -> io::Result<Vec<Report>> {
-    let shares = keys.chunks(keys.len().div_ceil(workers.len()).max(1));
-    std::thread::scope(|scope| {
-        let begun = workers
-            .iter_mut()
-            .zip(shares)
-            .map(|(worker, keys)| scope.spawn(move || worker.copy(db, keys)));
-        let ended = Vec::from_iter(begun).into_iter().map(|thread| thread.join());
-        ended.map(|done| done.unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
-    })
+) -> io::Result<Report> {
+    match reader.values.read(db, keys, &mut |record| import.put(record)) {
+        Err(error) if error.kind() == INTERRUPTED => import.abandon().and(Err(error)),
+        read => read.and_then(|()| import.flush()),
+    }
 }

@@ -7,15 +7,19 @@ use std::io;
 
 use bytes::Bytes;
 use resp::{Reply, Request, number};
-use storage::{StreamFacts, StreamId};
+use storage::{Millis, StreamFacts, StreamId};
 
-use super::server::{self, Server, array, bytes, field, page, strange, strings, unsigned};
+use super::dataset::Purpose;
+use super::pika::{self, Pika};
+use super::server::{self, Server, array, bytes, field, strange, strings, unsigned};
 use talus_base::clock::wall_clock_ms;
-use talus_commands::rdb::{Key, PART_WEIGHT, Part, Record, document_payload};
+use talus_commands::rdb::{Key, PART_WEIGHT, Part, Record, document_payload, portable};
 
 /// So many keys are asked for at once, and so many elements of each.
 const KEYS_AT_ONCE: usize = 64;
 const PAGE: u64 = 512;
+/// Phrases with which Redis, Redis Cluster and Pika refuse to select a database that they do not have.
+const NO_SUCH_DATABASE: [&str; 4] = ["out of range", "cluster mode", "invalid DB", "invalid Table"];
 
 /// Takes records.
 pub type Each<'e> = &'e mut dyn FnMut(Record) -> io::Result<()>;
@@ -25,10 +29,9 @@ pub struct Values<S> {
     pub server: S,
     db: u32,
     /// PEXPIRETIME. Without it, deadlines are off by the time that a reply takes and by the clocks.
-    pub tells_deadlines: bool,
+    tells_deadlines: bool,
     tells_field_deadlines: bool,
-    /// PTYPE, of those versions of Pika in which a key may have a value of each type.
-    tells_types: bool,
+    pub pika: Option<Pika>,
     /// Whether a stream of one page is taken by DUMP, which alone keeps all that there is to know of it.
     dumps_streams: bool,
 }
@@ -45,62 +48,63 @@ struct Cursor {
 type Page = Result<Part, String>;
 
 impl<S: Server> Values<S> {
-    /// For one who compares values.
-    pub fn new(mut server: S) -> io::Result<Self> {
+    /// Probes the server's commands.
+    pub fn new(mut server: S, pika: Option<Pika>, purpose: Purpose) -> io::Result<Self> {
         let mut knows = |request| server.try_ask(request).map(|reply| !is_unknown(&reply));
         let tells_deadlines = knows(request!["PEXPIRETIME", "talus-probe"])?;
         let tells_field_deadlines =
             knows(request!["HPEXPIRETIME", "talus-probe", "FIELDS", "1", "a"])?;
-        let tells_types = !tells_deadlines && knows(request!["PTYPE", "talus-probe"])?;
-        Ok(Self {
-            server,
-            db: 0,
-            tells_deadlines,
-            tells_field_deadlines,
-            tells_types,
-            dumps_streams: false,
-        })
+        let dumps_streams = purpose == Purpose::Copy && pika.is_none();
+        Ok(Self { server, db: 0, tells_deadlines, tells_field_deadlines, pika, dumps_streams })
     }
 
-    /// For one who copies them.
-    pub fn to_copy(server: S) -> io::Result<Self> {
-        Ok(Self { dumps_streams: true, ..Self::new(server)? })
-    }
-
-    pub fn select(&mut self, db: u32) -> io::Result<()> {
-        if db != self.db {
-            self.server.ask(request!["SELECT", db])?;
-            self.db = db;
+    /// Selects a database. Returns false if the server does not have it.
+    pub fn select(&mut self, db: u32) -> io::Result<bool> {
+        if self.pika.is_some_and(|pika| db >= pika.databases_max()) {
+            return Ok(false);
         }
-        Ok(())
+        if db != self.db
+            && let Reply::Error(error) = self.server.try_ask(request!["SELECT", db])?
+        {
+            let error = error.to_string();
+            let is_absent = NO_SUCH_DATABASE.iter().any(|phrase| error.contains(phrase));
+            return if is_absent {
+                Ok(false)
+            } else {
+                Err(io::Error::other(format!("SELECT is refused: {error}")))
+            };
+        }
+        self.db = db;
+        Ok(true)
     }
 
-    /// About so many keys from a cursor on, and the next cursor unless they are the last.
-    pub fn scan(
-        &mut self,
-        db: u32,
-        cursor: &Bytes,
-        count: usize,
-    ) -> io::Result<(Vec<Bytes>, Option<Bytes>)> {
-        self.select(db)?;
-        let reply = self.server.ask(request!["SCAN", cursor, "COUNT", count])?;
-        let (next, keys) = page(&reply).ok_or_else(|| strange("SCAN"))?;
-        Ok((keys, Some(next).filter(|next| next != "0")))
+    /// How far the expiry times that it reads may be off, in milliseconds.
+    pub fn tolerance(&self) -> Millis {
+        match (self.tells_deadlines, self.pika) {
+            (true, _) => 0,
+            (false, None) => 2000,
+            (false, Some(_)) => 3000,
+        }
     }
 
-    /// The sources of its libraries of functions, or why it does not tell them; none if it knows no such thing.
-    pub fn libraries(&mut self) -> io::Result<Result<Vec<Bytes>, String>> {
+    /// The names and sources of its libraries of functions, or why it does not tell them; none if it knows no such thing.
+    pub fn libraries(&mut self) -> io::Result<Result<Vec<(Bytes, Bytes)>, String>> {
         let reply = self.server.try_ask(request!["FUNCTION", "LIST", "WITHCODE"])?;
         if reply.is_error() && !is_unknown(&reply) {
             return Ok(Err(format!("the function libraries: {}", refusal(&reply))));
         }
         let all = array(&reply).unwrap_or_default().iter();
-        Ok(Ok(all.filter_map(|library| bytes(field(library, "library_code")?)).collect()))
+        let text = |library, name| field(library, name).and_then(bytes);
+        Ok(Ok(all
+            .filter_map(|it| text(it, "library_name").zip(text(it, "library_code")))
+            .collect()))
     }
 
     /// Gives the records of those keys that are there.
     pub fn read(&mut self, db: u32, names: &[Bytes], each: Each<'_>) -> io::Result<()> {
-        self.select(db)?;
+        if !self.select(db)? {
+            return Ok(());
+        }
         for names in names.chunks(KEYS_AT_ONCE) {
             let mut cursors = self.open(names, each)?;
             let pages = self.pages(&mut cursors)?;
@@ -124,7 +128,10 @@ impl<S: Server> Values<S> {
     }
 
     fn open(&mut self, names: &[Bytes], each: Each<'_>) -> io::Result<Vec<Cursor>> {
-        let kinds = self.ask_each(names, |name| request!["TYPE", name])?;
+        let mut kinds = self.ask_each(names, |name| request!["TYPE", name])?;
+        if let Some(pika) = self.pika {
+            pika.correct_types(&mut self.server, names, &mut kinds)?;
+        }
         let mut cursors = Vec::new();
         for (name, kind) in names.iter().zip(kinds) {
             let key = Key { db: self.db, name: name.clone(), deadline: None };
@@ -134,35 +141,26 @@ impl<S: Server> Values<S> {
                 None => each(Record::LeftOut(key, refusal(&kind)))?,
             }
         }
-        if self.tells_types {
-            self.other_types(&cursors, each)?;
-        }
         Ok(cursors)
-    }
-
-    fn other_types(&mut self, cursors: &[Cursor], each: Each<'_>) -> io::Result<()> {
-        let replies = self.ask_each(cursors, |cursor| request!["PTYPE", cursor.key.name])?;
-        for (cursor, reply) in cursors.iter().zip(replies) {
-            for other in strings(&reply).into_iter().flatten().filter(|it| *it != cursor.kind) {
-                let why = format!(
-                    "its {} value, because the key also holds a {}",
-                    other.escape_ascii(),
-                    cursor.kind.escape_ascii()
-                );
-                each(Record::LeftOut(cursor.key.clone(), why))?;
-            }
-        }
-        Ok(())
     }
 
     /// Returns for each whether the key is still there.
     fn deadlines(&mut self, cursors: &mut [Cursor]) -> io::Result<Vec<bool>> {
-        let (command, base) =
-            if self.tells_deadlines { ("PEXPIRETIME", 0) } else { ("PTTL", wall_clock_ms()) };
+        let (command, unit_ms, base) = match (self.tells_deadlines, self.pika) {
+            (true, _) => ("PEXPIRETIME", 1, 0),
+            (false, None) => ("PTTL", 1, wall_clock_ms()),
+            // Pika's PTTL returns seconds in 4.0.0, and in 3.x it may describe another value than TYPE does.
+            (false, Some(_)) => ("TTL", 1000, wall_clock_ms()),
+        };
         let replies = self.ask_each(cursors, |cursor| request![command, cursor.key.name])?;
         let note = |(cursor, reply): (&mut Cursor, Reply)| {
+            // Pika's streams never expire, but their TTL is -2 or 0.
+            if self.pika.is_some() && cursor.kind == "stream" {
+                return Ok(true);
+            }
             let Reply::Integer(time) = reply else { return Err(strange(command)) };
-            cursor.key.deadline = unsigned(&reply).map(|time| time.saturating_add(base));
+            cursor.key.deadline =
+                unsigned(&reply).map(|time| time.saturating_mul(unit_ms).saturating_add(base));
             Ok(time != -2)
         };
         cursors.iter_mut().zip(replies).map(note).collect()
@@ -212,6 +210,11 @@ impl<S: Server> Values<S> {
         if let (None, Ok(part)) = (&cursor.next, &mut page)
             && let Some(whole) = self.whole(&key, part)?
         {
+            // It is copied all the same, because an ordinary string can look like this.
+            if self.pika.is_some() && matches!(&whole, Part::String(it) if pika::is_hyperloglog(it))
+            {
+                each(Record::LeftOut(key.clone(), pika::HYPERLOGLOG.into()))?;
+            }
             return whole.into_records(key).into_iter().try_for_each(each);
         }
         loop {
@@ -247,7 +250,11 @@ impl<S: Server> Values<S> {
     /// Gives what follows the entries. None if the server does not tell it.
     fn stream_end(&mut self, key: &Key, each: Each<'_>) -> io::Result<Option<()>> {
         let info = self.server.try_ask(request!["XINFO", "STREAM", key.name])?;
-        let groups = self.server.try_ask(request!["XINFO", "GROUPS", key.name])?;
+        let groups = match self.pika {
+            // Pika has no consumer groups. Its XINFO GROUPS reads out of bounds and never replies.
+            Some(_) => Reply::Array(Vec::new()),
+            None => self.server.try_ask(request!["XINFO", "GROUPS", key.name])?,
+        };
         let (Some(facts), Some(groups)) = (facts(&info), array(&groups)) else { return Ok(None) };
         give(key, Part::Facts(facts), each)?;
         for group in groups {
@@ -362,6 +369,7 @@ fn give(key: &Key, part: Part, each: Each<'_>) -> io::Result<()> {
 }
 
 fn sound_dump(payload: Bytes) -> Option<Part> {
+    let payload = portable(&payload);
     Part::decode(&payload).map(|_| Part::Dump(payload))
 }
 

@@ -1,10 +1,10 @@
-//! Compares what two servers hold, key by key, by digests of what any client can read.
+//! Compares what two datasets hold, key by key, by digests of what any client can read.
 //!
 //! A digest covers the type, the elements (those of hashes, sets and sorted sets in any order), deadlines, and of a
 //! stream its last id, its groups and who has yet to acknowledge what. It leaves out what a replica of Redis need not
 //! have as its master has it: encodings, times and counts of deliveries, the count that a HyperLogLog remembers.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use storage::Millis;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::Tally;
+use super::dataset::{Dataset, Position};
 use super::server::Server;
 use super::values::Values;
 use talus_commands::rdb::{Key, Part, Record};
@@ -21,11 +22,9 @@ use talus_commands::rdb::{Key, Part, Record};
 const KEYS_AT_ONCE: usize = 1000;
 /// Keys that differ are compared again after these pauses: one side may follow the other.
 const PAUSES_MS: [u64; 3] = [50, 200, 750];
-/// By how much deadlines may differ that were told as the time that is left. Pika counts seconds.
-const TOLERANCE_MS: Millis = 2000;
 
 /// What came of a comparison.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Comparison {
     /// How many keys of the source were compared.
     pub keys: u64,
@@ -33,76 +32,87 @@ pub struct Comparison {
     pub differences: Tally,
 }
 
-/// Compares all keys of both sides, or the first so many that SCAN finds in each database of each. `passed` hears how
-/// many it has been.
+/// Compares all keys of both sides, or the first `sample` keys of each database of each shard. `passed` receives the
+/// number of keys compared so far.
 pub fn compare(
-    source: impl Server,
-    target: impl Server,
+    source: Dataset,
+    target: Dataset,
     sample: Option<usize>,
     passed: impl Fn(u64),
 ) -> io::Result<Comparison> {
-    let (source, target) = (side(source)?, side(target)?);
     let mut sides = Sides { source, target, found: Comparison::default() };
-    let mut databases = BTreeSet::from_iter(sides.source.server.databases()?);
-    databases.extend(sides.target.server.databases()?);
-    for db in databases {
-        let (mut walk, mut back) = (Walk::new(db, sample), Walk::new(db, sample));
-        while let Some(keys) = walk.next(&mut sides.source)? {
-            sides.found.keys += keys.len() as u64;
-            sides.compare(db, keys)?;
-            passed(sides.found.keys);
-        }
-        while let Some(keys) = back.next(&mut sides.target)? {
-            let keys = sides.not_at_source(db, keys)?;
-            sides.compare(db, keys)?;
+    for side in [Side::Source, Side::Target] {
+        for database in sides.of(side).databases()? {
+            sides.walk(side, database, sample.unwrap_or(usize::MAX), &passed)?;
         }
     }
-    sides.compare_libraries().map(|()| sides.found)
+    sides.compare_libraries()?;
+    sides.source.confirm()?;
+    sides.target.confirm().map(|()| sides.found)
 }
 
-fn side<S: Server>(mut server: S) -> io::Result<Values<S>> {
-    // For a node that sends clients on to its leader. Others refuse it, or do not mind.
-    server.try_ask(request!["READONLY"])?;
-    Values::new(server)
+#[derive(Clone, Copy, PartialEq)]
+enum Side {
+    Source,
+    Target,
 }
 
-/// The way through the keys of a database.
-struct Walk {
-    db: u32,
-    cursor: Option<Bytes>,
-    left: usize,
-}
-
-impl Walk {
-    fn new(db: u32, sample: Option<usize>) -> Self {
-        Self { db, cursor: Some("0".into()), left: sample.unwrap_or(usize::MAX) }
-    }
-
-    fn next(&mut self, side: &mut Values<impl Server>) -> io::Result<Option<Vec<Bytes>>> {
-        let Some(cursor) = self.cursor.take().filter(|_| self.left > 0) else { return Ok(None) };
-        let (mut keys, cursor) = side.scan(self.db, &cursor, KEYS_AT_ONCE.min(self.left))?;
-        keys.truncate(self.left);
-        (self.cursor, self.left) = (cursor, self.left - keys.len());
-        Ok(Some(keys))
-    }
-}
-
-struct Sides<S, T> {
-    source: Values<S>,
-    target: Values<T>,
+struct Sides {
+    source: Dataset,
+    target: Dataset,
     found: Comparison,
 }
 
-impl<S: Server, T: Server> Sides<S, T> {
-    fn not_at_source(&mut self, db: u32, keys: Vec<Bytes>) -> io::Result<Vec<Bytes>> {
-        self.source.select(db)?;
-        let requests = Vec::from_iter(keys.iter().map(|key| request!["EXISTS", key]));
-        let replies = self.source.server.ask_all(&requests)?;
-        let lacking = keys
-            .into_iter()
-            .zip(replies)
-            .filter(|(_, it)| !matches!(it, resp::Reply::Integer(1..)));
-        Ok(lacking.map(|(key, _)| key).collect())
+impl Sides {
+    fn of(&mut self, side: Side) -> &mut Dataset {
+        if side == Side::Source { &mut self.source } else { &mut self.target }
+    }
+
+    /// Compares up to `sample` keys that one side lists. Of the target's, only those that the source lacks remain.
+    fn walk(
+        &mut self,
+        side: Side,
+        (shard, db): (usize, u32),
+        sample: usize,
+        passed: impl Fn(u64),
+    ) -> io::Result<()> {
+        let (before, mut left, mut next) = (self.found.clone(), sample, Some(Position::default()));
+        while let Some(position) = next.filter(|_| left > 0) {
+            let listing = self.of(side).list((shard, db), &position, KEYS_AT_ONCE.min(left))?;
+            if listing.has_restarted {
+                (self.found, left) = (before.clone(), sample);
+            }
+            let left_out = listing.left_out.iter().map(|(key, why)| format!("{key}: {why}"));
+            for what in left_out.chain(listing.gap) {
+                self.found.differences.note(format_args!("not compared: {what}"));
+            }
+            let mut keys = listing.keys;
+            keys.truncate(left);
+            (next, left) = (listing.next, left - keys.len());
+            match side {
+                Side::Source => self.found.keys += keys.len() as u64,
+                Side::Target => keys = self.not_at_source(db, &keys)?,
+            }
+            // A listing may return many more keys than it was asked for.
+            keys.chunks(2 * KEYS_AT_ONCE).try_for_each(|keys| self.compare(db, keys.to_vec()))?;
+            passed(self.found.keys);
+        }
+        Ok(())
+    }
+
+    fn not_at_source(&mut self, db: u32, keys: &[Bytes]) -> io::Result<Vec<Bytes>> {
+        let mut lacking = Vec::new();
+        for (shard, mut keys) in self.source.by_shard(keys) {
+            let requests = Vec::from_iter(keys.iter().map(|key| request!["EXISTS", key]));
+            let replies = self.source.read(shard, 1, |readers| {
+                let values = &mut readers[0].values;
+                if values.select(db)? { values.server.ask_all(&requests) } else { Ok(Vec::new()) }
+            })?;
+            let mut replies = replies.iter();
+            keys.retain(|_| !matches!(replies.next(), Some(resp::Reply::Integer(1..))));
+            lacking.append(&mut keys);
+        }
+        Ok(lacking)
     }
 
     fn compare(&mut self, db: u32, mut keys: Vec<Bytes>) -> io::Result<()> {
@@ -129,10 +139,8 @@ impl<S: Server, T: Server> Sides<S, T> {
     fn differences(&mut self, db: u32, keys: &[Bytes]) -> io::Result<BTreeMap<Bytes, String>> {
         let (ours, theirs) =
             (digests(&mut self.source, db, keys)?, digests(&mut self.target, db, keys)?);
-        let are_exact = self.source.tells_deadlines && self.target.tells_deadlines;
-        let tolerance = if are_exact { 0 } else { TOLERANCE_MS };
         let difference = |key: &Bytes| match (ours.get(key), theirs.get(key)) {
-            (Some(ours), Some(theirs)) => ours.difference(theirs, tolerance),
+            (Some(ours), Some(theirs)) => ours.difference(theirs),
             (Some(_), None) => Some("missing on the target".into()),
             (None, Some(_)) => Some("exists only on the target".into()),
             (None, None) => None,
@@ -141,31 +149,40 @@ impl<S: Server, T: Server> Sides<S, T> {
     }
 
     fn compare_libraries(&mut self) -> io::Result<()> {
-        let ours = self.source.libraries()?.map(BTreeSet::from_iter);
-        match (ours, self.target.libraries()?.map(BTreeSet::from_iter)) {
-            (Err(why), _) | (_, Err(why)) => self.found.differences.note(why),
-            (ours, theirs) if ours == theirs => {}
-            _ => self.found.differences.note("the function libraries"),
+        let ((ours, mut problems), (theirs, more)) =
+            (self.source.libraries()?, self.target.libraries()?);
+        problems.extend(more);
+        if problems.is_empty() && ours != theirs {
+            problems.push("the function libraries".into());
         }
+        problems.into_iter().for_each(|what| self.found.differences.note(what));
         Ok(())
     }
 }
 
-fn digests(
+fn digests(side: &mut Dataset, db: u32, keys: &[Bytes]) -> io::Result<BTreeMap<Bytes, Digest>> {
+    let mut all = BTreeMap::new();
+    for (shard, keys) in side.by_shard(keys) {
+        all.extend(side.read(shard, 1, |readers| read_digests(&mut readers[0].values, db, &keys))?);
+    }
+    Ok(all)
+}
+
+fn read_digests(
     side: &mut Values<impl Server>,
     db: u32,
     keys: &[Bytes],
 ) -> io::Result<BTreeMap<Bytes, Digest>> {
-    let mut digests = BTreeMap::<Bytes, Digest>::new();
+    let (mut digests, tolerance) = (BTreeMap::<Bytes, Digest>::new(), side.tolerance());
     side.read(db, keys, &mut |record| {
         match record {
             Record::Whole(key, part) | Record::Part(key, part) => {
                 let digest = digests.entry(key.name).or_default();
-                digest.deadline = key.deadline;
+                (digest.deadline, digest.tolerance) = (key.deadline, tolerance);
                 digest.add(&part);
             }
             Record::LeftOut(key, why) => digests.entry(key.name).or_default().unread = Some(why),
-            Record::End(_) | Record::Library(_) => {}
+            Record::End(_) | Record::Library(_) | Record::Omitted(_) => {}
         }
         Ok(())
     })?;
@@ -180,6 +197,7 @@ struct Digest {
     in_any_order: u128,
     groups: u128,
     deadline: Option<Millis>,
+    tolerance: Millis,
     /// Why it could not be read.
     unread: Option<String>,
 }
@@ -228,13 +246,15 @@ impl Digest {
         }
     }
 
-    fn difference(&self, other: &Self, tolerance: Millis) -> Option<String> {
+    fn difference(&self, other: &Self) -> Option<String> {
         if let Some(why) = self.unread.as_ref().or(other.unread.as_ref()) {
             return Some(format!("it cannot be read: {why}"));
         }
         let content = |it: &Self| (it.in_order.digest128(), it.in_any_order);
         let is_in_time = match (self.deadline, other.deadline) {
-            (Some(one), Some(other)) => one.abs_diff(other) <= tolerance,
+            (Some(ours), Some(theirs)) => {
+                ours.abs_diff(theirs) <= self.tolerance.max(other.tolerance)
+            }
             (one, other) => one == other,
         };
         let aspects = [

@@ -28,9 +28,18 @@ fn later_versions_of_redis_are_followed_and_their_files_are_read() {
             "SET text bye IFEQ hello",
             "DELEX number IFNE 1",
             "MSETEX 2 one 1 two 2 NX EX 1000",
+            "HEXPIRE hash 2000 FIELDS 1 c GT",
+            "HSETEX hash FIELDS 1 d 4 EX 1000",
+            "XADD events KEEPREF MAXLEN 9 1-1 a 1",
+            "XADD events IDMP producer 1 * a 2",
+            "XADD events IDMP producer 1 * a 2",
+            "XCFGSET events IDMP-DURATION 1000",
+            "XDELEX events IDS 1 1-1",
         ] {
             source.say(line);
         }
+        let copy = "return redis.call('RESTORE', 'restored', 0, redis.call('DUMP', 'stream'))";
+        assert!(!source.client().request(&["EVAL", copy, "0"]).unwrap().is_error());
         expect(node, "migrate cutover", 0, &[]);
         assert_same(&source, node);
         source.say("SAVE");

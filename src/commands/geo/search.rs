@@ -43,6 +43,7 @@ impl Search {
         let key = args.bytes()?;
         let circle = begin(&mut options, args);
         let query = options.read(args, asker);
+        let query = args.defer(query);
         args.rest();
         Ok(Self { key, center: options.center, circle, query })
     }

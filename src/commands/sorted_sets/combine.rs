@@ -101,8 +101,8 @@ fn or_zero(score: f64) -> f64 {
 impl<O: Operation> Combine<O> {
     fn parse_with(args: &mut Args<'_>, shows_scores: bool) -> Result<Self, ReplyError> {
         let keys = input_keys(args)?;
-        let options = Options::parse(args, keys.len(), O::HAS_WEIGHTS, shows_scores);
-        args.rest();
+        let options =
+            args.rest_by(|args| Options::parse(args, keys.len(), O::HAS_WEIGHTS, shows_scores));
         Ok(Self { keys, options, operation: PhantomData })
     }
 

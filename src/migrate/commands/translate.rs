@@ -1,0 +1,176 @@
+//! Rewrites replicated commands of newer Redis and Valkey versions into equivalent supported ones.
+//!
+//! A master replicates many options exactly as the client sent them, but only for commands that succeeded.
+
+use bytes::Bytes;
+use resp::{Request, number};
+
+use super::shown;
+use talus_commands::{Args, rdb};
+
+/// Returns the requests that have the effect of `request`, and adds what has no equivalent to `unsupported`.
+pub fn translate(mut request: Request, unsupported: &mut Vec<String>) -> Vec<Request> {
+    let mut requests = match &request[0].to_ascii_lowercase()[..] {
+        // The state of idempotent producers, which snapshots lose as well.
+        b"xcfgset" | b"xidmprecord" => Vec::new(),
+        b"xadd" | b"xtrim" => Vec::from_iter(stream_write(&request, unsupported)),
+        b"xdelex" => vec![as_xdel(&request).unwrap_or(request)],
+        b"msetex" => as_sets(&request).unwrap_or_else(|| vec![request]),
+        name => {
+            match name {
+                b"set" => remove_comparison(&mut request),
+                b"hsetex" => move_fields_last(&mut request, 2),
+                b"hexpire" | b"hpexpire" | b"hexpireat" | b"hpexpireat" | b"hgetex" => {
+                    move_fields_last(&mut request, 1);
+                }
+                b"restore" | b"restore-asking" if request.len() > 3 => {
+                    request[3] = rdb::portable(&request[3]);
+                }
+                _ => {}
+            }
+            vec![request]
+        }
+    };
+    unsupported.extend(requests.extract_if(.., |it| !is_supported(it)).map(|it| shown(&it)));
+    requests
+}
+
+fn is_supported(request: &[Bytes]) -> bool {
+    talus_commands::resolve(request).is_ok_and(|command| Args::new(command, request).are_valid())
+}
+
+fn is_among(word: &Bytes, options: &[&str]) -> bool {
+    options.iter().any(|option| word.eq_ignore_ascii_case(option.as_bytes()))
+}
+
+fn count(word: &Bytes) -> Option<usize> {
+    number::parse_u64(word)?.try_into().ok()
+}
+
+/// `XADD` or `XTRIM` without the newer options, or `None` if nothing remains to be done.
+fn stream_write(request: &[Bytes], unsupported: &mut Vec<String>) -> Option<Request> {
+    let (head, mut rest) = request.split_at(request.len().min(2));
+    let (mut head, mut trim) = (head.to_vec(), &rest[..0]);
+    let (mut policy, mut is_idempotent) = (None, false);
+    while let Some(option) = rest.first().map(|word| word.to_ascii_lowercase()) {
+        let length = match &option[..] {
+            b"nomkstream" | b"keepref" | b"delref" | b"acked" => 1,
+            // Redis makes an approximate trim exact but leaves its LIMIT, which replicas ignore.
+            b"limit" | b"idmpauto" => 2,
+            b"idmp" => 3,
+            b"maxlen" | b"minid" => {
+                2 + usize::from(rest.get(1).is_some_and(|it| is_among(it, &["=", "~"])))
+            }
+            _ => break,
+        };
+        let Some((words, after)) = rest.split_at_checked(length) else { break };
+        match &option[..] {
+            b"nomkstream" => head.extend_from_slice(words),
+            b"maxlen" | b"minid" => trim = words,
+            b"delref" | b"acked" => policy = words.first(),
+            b"idmp" | b"idmpauto" => is_idempotent = true,
+            _ => {}
+        }
+        rest = after;
+    }
+    // Redis replicates a rejected duplicate too. It is the only XADD whose ID is not filled in.
+    if is_idempotent && rest.first().is_some_and(|id| id == "*") {
+        return None;
+    }
+    if let Some(policy) = policy.filter(|_| !trim.is_empty()) {
+        // Skipping only the trim keeps the new entry.
+        unsupported.push(format!("{} (trimming with {})", shown(request), policy.escape_ascii()));
+        return (!rest.is_empty()).then(|| [&head[..], rest].concat());
+    }
+    Some([&head[..], trim, rest].concat())
+}
+
+/// `XDELEX key [KEEPREF] IDS count id ...`
+fn as_xdel(request: &[Bytes]) -> Option<Request> {
+    let [_, key, rest @ ..] = request else { return None };
+    let rest = Vec::from_iter(rest.iter().filter(|word| !is_among(word, &["keepref"])).cloned());
+    let [keyword, length, ids @ ..] = &rest[..] else { return None };
+    (is_among(keyword, &["ids"]) && count(length)? == ids.len())
+        .then(|| [&request!["XDEL", key][..], ids].concat())
+}
+
+/// Moves options that follow `FIELDS count ...` in front of it. Each field takes `width` words.
+fn move_fields_last(request: &mut [Bytes], width: usize) {
+    let Some(at) = (2..request.len()).find(|at| is_among(&request[*at], &["fields"])) else {
+        return;
+    };
+    let tail = &mut request[at..];
+    let length = tail.get(1).and_then(|fields| count(fields)?.checked_mul(width)?.checked_add(2));
+    if let Some(length) = length.filter(|length| *length < tail.len()) {
+        tail.rotate_left(length);
+    }
+}
+
+/// Removes the comparison with the old value, which has already held at the source.
+fn remove_comparison(set: &mut Request) {
+    let compares = |at: &usize| is_among(&set[*at], &["ifeq", "ifne", "ifdeq", "ifdne"]);
+    if let Some(at) = (3..set.len() - 1).find(compares) {
+        set.drain(at..at + 2);
+    }
+}
+
+/// `MSETEX count key value ... option ...`, whose condition has held likewise.
+fn as_sets(msetex: &[Bytes]) -> Option<Vec<Request>> {
+    let words = count(msetex.get(1)?)?.checked_mul(2)?;
+    let (pairs, options) = msetex[2..].split_at_checked(words)?;
+    let options = Vec::from_iter(options.iter().filter(|it| !is_among(it, &["nx", "xx"])).cloned());
+    let set = |pair: &[Bytes]| [&["SET".into()], pair, &options].concat();
+    // KEEPTTL or an expiry time is repeated for every key.
+    (options.len() <= 2).then(|| pairs.chunks(2).map(set).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn words(line: &'static str) -> Request {
+        line.split(' ').map(Bytes::from).collect()
+    }
+
+    /// Each row is a command, its translation and what is reported.
+    const CASES: &[[&str; 3]] = &[
+        ["XADD s KEEPREF MAXLEN = 1 LIMIT 3 1-0 a 1", "XADD s MAXLEN = 1 1-0 a 1", ""],
+        ["XADD s NOMKSTREAM IDMP p i 1-0 KEEPREF *", "XADD s NOMKSTREAM 1-0 KEEPREF *", ""],
+        ["XADD s IDMPAUTO p DELREF 1-0 a 1", "XADD s 1-0 a 1", ""],
+        ["XADD s IDMP p i * a 1", "", ""],
+        ["XADD s ACKED MAXLEN 5 1-0 a 1", "XADD s 1-0 a 1", "XADD s (trimming with ACKED)"],
+        ["XTRIM s MINID 4 DELREF", "", "XTRIM s (trimming with DELREF)"],
+        ["XTRIM s MAXLEN 4 keepref", "XTRIM s MAXLEN 4", ""],
+        ["XDELEX s KEEPREF IDS 2 1-0 2-0", "XDEL s 1-0 2-0", ""],
+        ["XDELEX s IDS 1 1-0 ACKED", "", "XDELEX s"],
+        ["XCFGSET s IDMP-DURATION 5", "", ""],
+        ["HPEXPIREAT fields 9 FIELDS 1 NX GT", "HPEXPIREAT fields 9 GT FIELDS 1 NX", ""],
+        ["HSETEX h FIELDS 1 a 1 PXAT 9 FNX", "HSETEX h PXAT 9 FNX FIELDS 1 a 1", ""],
+        ["HPEXPIREAT h 9 FIELDS 1 a SOON", "", "HPEXPIREAT h"],
+        ["MSETEX 1 a 1 NX PXAT 9", "SET a 1 PXAT 9", ""],
+        ["MOVE a 40", "MOVE a 40", ""],
+        ["BITOP DIFF d a b", "", "BITOP DIFF"],
+        ["ZUNIONSTORE d 1 z AGGREGATE COUNT", "", "ZUNIONSTORE d"],
+        ["GEOSEARCHSTORE d g BYPOLYGON 3 0 0 0 1 1 1", "", "GEOSEARCHSTORE d"],
+    ];
+
+    #[test]
+    fn newer_syntax_is_translated_or_reported() {
+        for [line, expected, reported] in CASES {
+            let mut unsupported = Vec::new();
+            let expected = Vec::from_iter((!expected.is_empty()).then(|| words(expected)));
+            assert_eq!(translate(words(line), &mut unsupported), expected, "{line}");
+            assert_eq!(unsupported.concat(), *reported, "{line}");
+        }
+    }
+
+    #[test]
+    fn incomplete_commands_never_yield_invalid_requests() {
+        for request in CASES.iter().map(|[line, ..]| words(line)) {
+            for end in 1..request.len() {
+                let requests = translate(request[..end].to_vec(), &mut Vec::new());
+                assert!(requests.iter().all(|it| is_supported(it)), "{request:?}");
+            }
+        }
+    }
+}
