@@ -43,6 +43,7 @@ const NEEDS: &[(&str, &[Probe])] = &[
     ("ip", &[Program("ip")]),
     ("namespaces", &[ROOT, Program("ip"), Program("nft"), Program("tc"), Program("ss")]),
     ("network", &[Shell("a default IPv4 route", "cut -f2 /proc/net/route | grep -x 00000000")]),
+    ("openssl", &[Program("openssl")]),
     ("prometheus", &[Program("prometheus"), Program("promtool")]),
     ("rclone", &[File("TALUS_RCLONE", "")]),
     ("redis", &[Program("redis-server"), Program("redis-cli"), Program("redis-check-rdb")]),

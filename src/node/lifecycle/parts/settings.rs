@@ -22,13 +22,7 @@ pub struct Packers {
 
 impl Packers {
     pub(super) fn new(config: &Config, telemetry: Arc<Metrics>, threads: Threads) -> Self {
-        let limits = PackerLimits {
-            entry_bytes_max: config.raft.batch_bytes_max.0 as usize,
-            entries_in_flight_max: config.raft.inflight_entries_max as usize,
-            waiting_bytes_max: config.limits.pending_bytes_max.0 as usize,
-            request_steps_max: config.limits.request_steps_max,
-        };
-        Self { limits, telemetry, threads }
+        Self { limits: packer_limits(config), telemetry, threads }
     }
 
     pub fn of(&self, consensus: &Consensus<Keyspace>, current: &Current) -> Packer {
@@ -40,6 +34,15 @@ impl Packers {
             self.threads.clone(),
             clock,
         )
+    }
+}
+
+fn packer_limits(config: &Config) -> PackerLimits {
+    PackerLimits {
+        entry_bytes_max: config.raft.batch_bytes_max.0 as usize,
+        entries_in_flight_max: config.raft.inflight_entries_max as usize,
+        waiting_bytes_max: config.limits.pending_bytes_max.0 as usize,
+        request_steps_max: config.limits.request_steps_max,
     }
 }
 
@@ -120,5 +123,41 @@ pub(super) fn raft_options(config: &Config) -> raft::Options {
         transfer_timeout: raft.transfer_timeout_ms.duration(),
         read_timeout: raft.read_timeout_ms.duration(),
         ..raft::Options::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The tests of Raft, the router and the store cover what their options do.
+    #[test]
+    fn tuning_settings_reach_their_components_in_the_right_unit() {
+        type Probe = fn(&Config) -> u128;
+        let cases: &[(&str, Probe)] = &[
+            ("raft.heartbeat_ms", |it| raft_options(it).heartbeat_ms.into()),
+            ("raft.snapshot_interval_s", |it| raft_options(it).snapshot_interval.as_secs().into()),
+            ("raft.reads_max", |it| raft_options(it).reads_max as u128),
+            ("raft.catch_up_timeout_ms", |it| raft_options(it).catch_up_timeout.as_millis()),
+            ("raft.change_timeout_ms", |it| raft_options(it).change_timeout.as_millis()),
+            ("raft.transfer_timeout_ms", |it| raft_options(it).transfer_timeout.as_millis()),
+            ("raft.batch_bytes_max", |it| router_limits(it).batch_bytes_max as u128),
+            ("raft.inflight_batches_max", |it| router_limits(it).batches_in_flight_max as u128),
+            ("raft.inflight_entries_max", |it| packer_limits(it).entries_in_flight_max as u128),
+            ("raft.log_cache_bytes", |it| {
+                wal_options(it, Arc::new(Metrics::new([]))).cache_bytes as u128
+            }),
+            ("limits.pending_bytes_max", |it| router_limits(it).waiting_bytes_max as u128),
+            ("storage.drain_after_ms", |it| store_options(it).drain_after.as_millis()),
+            ("storage.memtable_bytes", |it| store_options(it).memtable_bytes as u128),
+            ("storage.inline_bytes_max", |it| store_options(it).inline_bytes_max as u128),
+        ];
+        for (name, probe) in cases {
+            let (row, mut config) =
+                (talus_base::config::redis::setting(name).unwrap(), Config::default());
+            let value = row.bounds.unwrap().0 + 7;
+            row.assign(&mut config, &value.to_string()).unwrap();
+            assert_eq!(probe(&config), u128::from(value), "{name}");
+        }
     }
 }
