@@ -132,11 +132,18 @@ impl Entry<'_> {
             let message = format!("the value of '{name}' is not UTF-8 text");
             return contents.refuse(place, message, Some("save the file as UTF-8"));
         };
-        // Pika's units are powers of 1024.
-        if setting.key.contains("bytes") && text.ends_with(['K', 'M', 'G', 'k', 'm', 'g']) {
-            text.push('b');
+        if setting.bounds.is_some() || directive == "slowlog-log-slower-than" {
+            text = number(&text, setting.key.contains("bytes")).unwrap_or(text);
         }
         let text = values::supported(directive, setting, text, place, contents);
         contents.assignments.push(Assignment { setting, text, place: place.clone() });
     }
+}
+
+/// Pika reads the leading digits and ignores the rest, except for a final unit, which is a power of 1024.
+fn number(text: &str, is_size: bool) -> Option<String> {
+    let digits = text.trim_start().split(|c: char| !c.is_ascii_digit() && c != '-').next()?;
+    let number: i64 = digits.parse().ok()?;
+    let unit = text.chars().next_back().filter(|last| is_size && "KMGkmg".contains(*last));
+    Some(unit.map_or_else(|| number.to_string(), |unit| format!("{number}{unit}b")))
 }

@@ -136,7 +136,10 @@ impl Reader<'_> {
             Ok(document) => document,
             Err(error) => {
                 let line = line_at(self.text, error.span().map_or(0, |span| span.start));
-                return self.problem(self.place(line), error.message().replace('\n', ", "), None);
+                let is_pasted =
+                    self.text.lines().nth(line - 1).is_some_and(|it| it.contains('\u{a0}'));
+                let help = is_pasted.then(|| "replace the no-break space on this line".into());
+                return self.problem(self.place(line), error.message().replace('\n', ", "), help);
             }
         };
         for (name, item) in document.iter() {

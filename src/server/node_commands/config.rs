@@ -20,6 +20,11 @@ pub fn get(server: &Server, patterns: &[Bytes]) -> Reply {
     let shared = Limit::ALL.into_iter().flat_map(named);
     let shared = shared.map(|(name, value)| (name.to_owned(), value.to_string()));
     let mut found = server.config.get(patterns);
+    for (name, value) in &mut found {
+        if matches!(&*name.to_ascii_lowercase(), "databases" | "server.databases") {
+            *value = server.access().users().config.databases().to_string();
+        }
+    }
     found.extend(matching(patterns, shared));
     found.extend(matching(patterns, replica_of(server).into_iter()));
     let pair = |(name, value): (String, String)| (Reply::bulk(name), Reply::bulk(value));

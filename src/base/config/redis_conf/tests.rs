@@ -83,6 +83,7 @@ fn refusals_name_the_cause_and_no_secret() {
         (b"#\0 \0", "UTF-16"),
         (b"include redis.conf", "includes itself"),
         (b"include missing.conf", "missing.conf: No such file"),
+        (b"[server]\nport =\xc2\xa01", "no-break space"),
         (b"port 70000", "between 0 and 65535"),
     ] {
         let error = load(text).unwrap_err();
@@ -202,7 +203,7 @@ fn every_live_setting_survives_a_rewrite() {
 
 #[test]
 fn files_of_pika_and_redis_convert_to_the_same_settings() {
-    let pika = "port : 9221\nport : 1\nthread-num : 4\nmasterauth :\nrequirepass : a\"b:c\ndb-path : ./db/\n\
+    let pika = "port : 9221 # note\nport : 1\nthread-num : 4\nmasterauth :\nrequirepass : a\"b:c\ndb-path : ./db/\n\
                 max-conn-rbuf-size: 64M\nuserpass : u\nuserblacklist : FLUSHALL, keys\nrename-command : FLUSHDB x";
     let redis = "port 9221\nrequirepass 'a\"b:c'\ndir ./db-talus\nclient-query-buffer-limit 64mb\nhz 5\n\
                  user limit on ~* &* +@all >u -flushall -keys\nrename-command FLUSHDB x";
