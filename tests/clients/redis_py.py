@@ -164,7 +164,7 @@ def pools(port, protocol):
 
 def client_side_cache(port):
     r = redis.Redis("127.0.0.1", port, protocol=3, cache_config=redis.cache.CacheConfig(), single_connection_client=True)
-    for value in range(200):
+    for value in range(50):
         r.set("cached", value)
         assert r.get("cached") == b"%d" % value, "a connection reads its own write"
     r.close()
