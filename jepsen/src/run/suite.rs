@@ -359,6 +359,12 @@ fn first_line(text: &str) -> String {
     text.lines().next().unwrap_or_default().to_owned()
 }
 
+/// The name of a verdict.
+#[deprecated = "use `Verdict::name`"]
+pub fn word(verdict: Verdict) -> &'static str {
+    verdict.name()
+}
+
 /// `base` with what a job says, in a directory of its own.
 pub fn configure(base: &Config, job: &Job, number: usize) -> Config {
     let nemeses: Vec<String> = job.nemeses.iter().map(|name| (*name).to_owned()).collect();
