@@ -1,11 +1,16 @@
 //! Compatibility with released versions: their data, their external interface and their Rust paths.
 //!
-//! Each archive in this directory was written by commit 806a00f. It holds `data/`, the directory of a
+//! Each `format-5` archive was written by commit 806a00f. It holds `data/`, the directory of a
 //! single node that was killed while its last writes were only in the Raft log, and `backups/`, the
 //! backup location of that node. `format-5-shards` has four shards. Never regenerate an archive: add a
 //! new one when a new format is released.
+//!
+//! Commit d5046aa wrote the `format-1` archives. That release had no backups.
 
 mod data;
+mod format1;
+mod format1_cluster;
+mod format1_paths;
 mod interface;
 mod paths;
 
