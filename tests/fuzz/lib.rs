@@ -77,12 +77,12 @@ fn rdb(sandbox: &Sandbox, input: &[u8]) -> bool {
     let (mut session, mut restored) = (sandbox.session(), false);
     let read = rdb::read_file(input, STRING_BYTES_MAX as u64, &mut |record| {
         if let Record::Whole(_, Part::Dump(payload)) = record {
-            session.run(&[b"RESTORE", b"key", b"0", &payload[..], b"REPLACE"]);
-            restored |= matches!(session.run(&["DUMP", "key"]), Some(Reply::Bulk(_)));
-            session.run(&["XINFO", "STREAM", "key", "FULL"]);
-            session.run(&["PFCOUNT", "key"]);
-            session.run(&["BF.ADD", "key", "item"]);
-            session.run(&["CMS.INCRBY", "key", "item", "1"]);
+            session.run(&[b"RESTORE", b"key", b"0", &payload, b"REPLACE"]);
+            restored |= matches!(session.run(&[b"DUMP", b"key"]), Some(Reply::Bulk(_)));
+            session.run(&[b"XINFO", b"STREAM", b"key", b"FULL"]);
+            session.run(&[b"PFCOUNT", b"key"]);
+            session.run(&[b"BF.ADD", b"key", b"item"]);
+            session.run(&[b"CMS.INCRBY", b"key", b"item", b"1"]);
         }
         Ok(())
     });
@@ -96,7 +96,7 @@ fn aof(sandbox: &Sandbox, input: &[u8]) -> bool {
     commands.feed(input);
     while let Ok(Some(unit)) = commands.next() {
         for (_, request) in unit.requests {
-            applied |= session.run(&request).is_some();
+            applied |= session.run_owned(&request).is_some();
         }
     }
     applied
@@ -131,7 +131,7 @@ fn json(sandbox: &Sandbox, input: &[u8]) -> bool {
         &["JSON.DEL"],
     ];
     let (mut session, [document, path]) = (sandbox.session(), fields(input));
-    let set = [b"JSON.SET", b"key", b"$", document];
+    let set: [&[u8]; 4] = [b"JSON.SET", b"key", b"$", document];
     if session.run(&set).and_then(|_| session.run(&[b"JSON.GET", b"key", path])).is_none() {
         return false;
     }
@@ -139,7 +139,7 @@ fn json(sandbox: &Sandbox, input: &[u8]) -> bool {
         let mut request = Vec::from_iter(command.iter().map(|word| word.as_bytes()));
         request.splice(1..1, [b"key", path]);
         session.run(&request);
-        session.run(&["JSON.GET", "key"]);
+        session.run(&[b"JSON.GET", b"key"]);
         session.run(&set);
     }
     true

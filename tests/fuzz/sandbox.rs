@@ -37,9 +37,13 @@ impl Sandbox {
 }
 
 impl Session<'_> {
+    pub fn run_owned(&mut self, request: &[impl AsRef<[u8]>]) -> Option<Reply> {
+        self.run(&Vec::from_iter(request.iter().map(AsRef::as_ref)))
+    }
+
     /// Returns the reply unless it is an error. Panics on a fault, which would stop every replica.
-    pub fn run(&mut self, request: &[impl AsRef<[u8]>]) -> Option<Reply> {
-        let request = Vec::from_iter(request.iter().map(|it| Bytes::copy_from_slice(it.as_ref())));
+    pub fn run(&mut self, request: &[&[u8]]) -> Option<Reply> {
+        let request = Vec::from_iter(request.iter().map(|it| Bytes::copy_from_slice(it)));
         self.0.steps().grant(STEPS);
         match talus_commands::attempt(&mut self.0, |txn| talus_commands::run(txn, &request)) {
             Ok(Reply::Error(_)) => None,

@@ -53,7 +53,7 @@ pub fn rdb(sandbox: &Sandbox) -> Seeds {
     for script in scripts() {
         let mut session = sandbox.session();
         for request in script.iter().filter(|request| request.len() > 2) {
-            session.run(request);
+            session.run_owned(request);
             payloads.extend(request.get(3).filter(|_| request[0] == b"RESTORE").cloned());
             if let Some(Reply::Bulk(payload)) = session.run(&[b"DUMP", &request[1][..]]) {
                 payloads.insert(payload.to_vec());
