@@ -213,23 +213,16 @@ impl Restore {
 
 impl Verify {
     pub async fn run(self) -> Result<(), Failure> {
-        let name = format!("talus-verify-{:08x}", rand::random::<u32>());
-        let dir = self.dir.clone().unwrap_or_else(std::env::temp_dir).join(name);
-        let outcome = tokio::select! {
-            outcome = self.restore_in(&dir) => outcome,
+        let scratch = crate::cli::scratch::Scratch::new(self.dir.as_deref(), "--dir");
+        let scratch = scratch.map_err(|why| Failure::new(why.to_string()))?;
+        tokio::select! {
+            outcome = self.restore_in(scratch.path()) => outcome.map(say),
             Ok(()) = tokio::signal::ctrl_c() => Err(Failure::new("interrupted")),
-        };
-        // It is empty, if it is there at all.
-        let _ = std::fs::remove_dir_all(dir);
-        outcome.map(say)
+        }
     }
 
     async fn restore_in(&self, dir: &Path) -> Result<String, Failure> {
-        use std::os::unix::fs::DirBuilderExt;
         let (repository, plan) = self.wanted.plan().await?;
-        // Others may look into the directory for temporary files.
-        let created = std::fs::DirBuilder::new().mode(0o700).create(dir);
-        created.map_err(|why| Error::local(dir, why))?;
         let seed = Seed::begin(dir).map_err(data_failure)?;
         self.wanted.restore(&repository, &plan, &seed, true).await
     }
