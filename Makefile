@@ -16,7 +16,7 @@ TALUS_VALKEY ?= $(VALKEY)
 TALUS_RCLONE ?= $(RCLONE)
 
 BUILD_PACKAGES := gcc g++ make libclang-dev
-TEST_PACKAGES  := redis-server redis-tools curl iproute2 python3-pip python3-venv e2fsprogs mount strace tcl
+TEST_PACKAGES  := redis-server redis-tools curl openssl iproute2 python3-pip python3-venv e2fsprogs mount strace tcl
 TEST_PACKAGES  += prometheus prometheus-redis-exporter gettext-base chromium xz-utils
 # The smoke suite needs the first two, all faults of the full one the rest.
 JEPSEN_PACKAGES := iproute2 nftables

@@ -9,6 +9,7 @@ mod runner;
 
 mod clients;
 mod cluster;
+mod configuration;
 mod differential;
 mod golden;
 mod limits;

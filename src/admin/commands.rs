@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use talus_commands::acl::AclVerb;
+use talus_commands::acl::{AclVerb, Renames};
 use talus_commands::verbs::{AdminVerb, ClusterVerb, Question, SentinelVerb, SessionVerb};
 use talus_commands::{Args, Command, Handler};
 use utoipa::ToSchema;
@@ -94,6 +94,12 @@ impl Batch {
     /// # Errors
     /// If one is malformed, or not allowed by the batch: then none is to be run.
     pub fn requests(&self) -> Result<Vec<Request>, Refusal> {
+        self.requests_under(&Renames::default())
+    }
+
+    /// The same for a cluster with renamed commands. The requests keep the names that the caller used.
+    #[doc(hidden)]
+    pub fn requests_under(&self, renames: &Renames) -> Result<Vec<Request>, Refusal> {
         let allowed = |Parsed { command, request, changes }| {
             if changes && !self.allow_changes {
                 let message = format!("{} is not a read-only command", name(command));
@@ -108,16 +114,16 @@ impl Batch {
             }
             Ok(request)
         };
-        self.parse()?.into_iter().map(allowed).collect()
+        self.parse(renames)?.into_iter().map(allowed).collect()
     }
 
-    fn parse(&self) -> Result<Vec<Parsed>, Refusal> {
+    fn parse(&self, renames: &Renames) -> Result<Vec<Parsed>, Refusal> {
         if self.commands.len() > COMMANDS_MAX || self.members.len() > MEMBERS_MAX {
             return Err(bad(format!(
                 "a request is limited to {COMMANDS_MAX} commands and {MEMBERS_MAX} members"
             )));
         }
-        self.commands.iter().map(|line| parse(line)).collect()
+        self.commands.iter().map(|line| parse(line, renames)).collect()
     }
 }
 
@@ -129,11 +135,11 @@ fn name(command: &Command) -> String {
     command.name.replace('|', " ").to_uppercase()
 }
 
-fn parse(line: &str) -> Result<Parsed, Refusal> {
+fn parse(line: &str, renames: &Renames) -> Result<Parsed, Refusal> {
     let words = resp::split_arguments(line.as_bytes()).filter(|words| !words.is_empty());
     let words = words.ok_or_else(|| bad("a command is empty or has unbalanced quotes"))?;
     let request: Request = words.into_iter().map(Bytes::from).collect();
-    let command = talus_commands::find(&request).map_err(bad)?;
+    let command = renames.find(&request).map_err(bad)?;
     match effect(command, &request).map_err(bad)? {
         Effect::NeedsConnection => {
             Err(bad(format!("{} requires a persistent connection", name(command)))
@@ -234,15 +240,15 @@ pub(super) async fn command(
     batch: Input<Batch>,
 ) -> Output<Vec<Replies>> {
     let Json(batch) = batch?;
-    note_changes(&draft, &batch)?;
+    note_changes(&draft, &batch, &backend.renames())?;
     let answers = backend.commands(address, reader, batch).await?;
     draft.entry().outcome = answers.iter().find_map(Replies::failure).unwrap_or("done".into());
     Ok(Json(answers))
 }
 
 /// The audit log is told how many changes there are: it cuts long lists.
-fn note_changes(draft: &Draft, batch: &Batch) -> Result<(), Refusal> {
-    let changes = Vec::from_iter(batch.parse()?.into_iter().filter(|it| it.changes));
+fn note_changes(draft: &Draft, batch: &Batch, renames: &Renames) -> Result<(), Refusal> {
+    let changes = Vec::from_iter(batch.parse(renames)?.into_iter().filter(|it| it.changes));
     let list = |all: BTreeSet<String>| Vec::from_iter(all).join(", ");
     let mut entry = draft.entry();
     entry.subject = list(changes.iter().filter_map(Parsed::subject).collect());
@@ -308,7 +314,7 @@ mod tests {
         fn what_is_told_can_be_typed(bytes: Vec<u8>, text: String) {
             let bytes = [&bytes, text.as_bytes()].concat();
             let line = format!("GET \"{}\"", escaped(&bytes).replace('"', "\\\""));
-            assert_eq!(parse(&line).unwrap().request[1], bytes);
+            assert_eq!(parse(&line, &Renames::default()).unwrap().request[1], bytes);
         }
     }
 

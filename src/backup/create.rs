@@ -14,7 +14,7 @@ use storage::Store;
 use super::catalog::{BACKUPS, CHUNK_BYTES, FILES, Manifest, Part, StoredFile, owner_of};
 use super::restore::{digest_of, open};
 use super::{BackupId, Check, Error, Meter, REQUESTS_MAX, Repository, Result, on_disk};
-use talus_base::clock::wall_clock_ms;
+use talus_base::clock::steady_clock_ms;
 
 /// The state of a replica at one log index, in hard links to its files.
 pub struct Checkpoint {
@@ -32,7 +32,7 @@ impl Checkpoint {
             store.checkpoint(dir).map_err(io::Error::other)?;
             let record = Store::applied_in(dir).map_err(io::Error::other)?;
             let index = record.as_ref().map_or(Ok(0), raft::applied_index)?;
-            let time_ms = wall_clock_ms().max(store.log_time());
+            let time_ms = steady_clock_ms().max(store.log_time());
             Ok(Self { dir: dir.into(), id: BackupId { time_ms, index, node } })
         };
         on_disk(dir, take).await

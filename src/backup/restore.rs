@@ -21,7 +21,6 @@ use super::replay::{Replay, home_of};
 use super::{BackupId, Error, Meter, Plan, REQUESTS_MAX, Repository, Result, on_disk};
 use talus_base::config::Disk;
 use talus_base::identity::Seed;
-use talus_commands::DATABASES;
 use talus_replication::keyspace::level;
 
 /// For a store that is read once; a node takes it on top of its own.
@@ -135,7 +134,8 @@ impl Restored {
         let (slots, store) = (store.slots(), Arc::clone(store));
         // Just after a split its figures include the keys of its neighbour.
         let count = move |_: &Path| {
-            let keys = (0..DATABASES).map(|db| store.view(db, 0).own_key_count());
+            let databases = store.view(0, 0).databases();
+            let keys = databases.into_iter().map(|db| store.view(db, 0).own_key_count());
             keys.sum::<storage::Result<u64>>()
         };
         Ok(Self { slots, index, is_open: false, time_ms, keys: on_disk(dir, count).await?, digest })

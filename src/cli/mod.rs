@@ -19,6 +19,7 @@ mod migrate;
 mod playground;
 mod pod;
 mod progress;
+mod scratch;
 mod serve;
 mod shards;
 mod table;
@@ -63,7 +64,7 @@ enum Verb {
     /// Show live load and hot keys for all members of a cluster
     Top(top::Top),
     /// Check this machine and the configuration that `serve` would use with the same options, and the cluster
-    /// if the node is running. Exits with 1 on warnings, or 2 on failures
+    /// if the node is running. Exits with 1 on warnings (except those about local access), or 2 on failures
     Doctor(doctor::Doctor),
     /// Import keys from an RDB file, an AOF or a running server; exits with 2 if some were skipped
     Import(import::Import),

@@ -484,7 +484,7 @@ impl Command {
         let (name, since) = (self.name, self.since_level);
         Err(super::errors::refuse(format!(
             "ERR '{name}' needs feature level {since}, and this cluster is at {level} until every \
-             member runs a version that knows it"
+             member runs a version that knows it and the upgrade is finalized"
         )))
     }
 

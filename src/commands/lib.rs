@@ -31,6 +31,8 @@ mod cluster;
 mod command;
 mod connection;
 mod count_min;
+#[doc(hidden)]
+pub mod databases;
 pub mod effects;
 mod elements;
 mod errors;
@@ -105,7 +107,7 @@ pub const SHARDS_LEVEL: u32 = 4;
 #[doc(hidden)]
 pub const COMPATIBILITY_LEVEL: u32 = 5;
 
-/// How many databases a client may SELECT. Part of what the log means, hence not a setting.
+/// The number of databases of a cluster that has not stored another one, and of every cluster below feature level 5.
 pub const DATABASES: u32 = 16;
 
 /// Runs one request inside a transaction: from the log, from EXEC, from a script.
@@ -118,6 +120,9 @@ pub fn run(txn: &mut Txn<'_>, request: &[Bytes]) -> Result<Reply> {
 fn run_args(txn: &mut Txn<'_>, args: &mut Args<'_>) -> Result<Reply> {
     let command = args.command();
     txn.steps().spend(args.rounding_steps())?;
+    if command.names_database() {
+        args.limit_databases(databases::count(&txn.view())?);
+    }
     txn.begin_event(command.event);
     let reply = match command.handler {
         Handler::Write { apply, .. } => apply(txn, args),
@@ -243,7 +248,7 @@ fn unless_selecting(
     Ok(selected.is_none().then_some(command))
 }
 
-/// The database that a request selects.
+/// The database that a request selects. The caller checks that the cluster has it.
 pub fn selects(command: &'static Command, request: &[Bytes]) -> Option<u32> {
     let Handler::Session(verb) = command.handler else { return None };
     match verb.parse(&mut Args::new(command, request)) {

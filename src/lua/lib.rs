@@ -42,6 +42,11 @@ pub trait Host {
         Ok(Reply::Bool(true))
     }
 
+    /// The value of `redis.REDIS_VERSION`.
+    fn redis_version(&self) -> &'static str {
+        resp::REDIS_VERSION
+    }
+
     /// The seed of `math.random`.
     fn seed(&mut self) -> u64;
 }

@@ -49,6 +49,7 @@ enum Large {
 impl Target for Remote {
     fn put(&mut self, record: Record) -> io::Result<()> {
         match record {
+            Record::Omitted(_) => Ok(()),
             Record::Library(source) => self.library(&source),
             Record::Whole(key, value) => self.whole(key, &value),
             Record::Part(key, part) => self.part(&key, &part),

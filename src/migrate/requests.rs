@@ -125,6 +125,7 @@ impl InPlace {
         let delete =
             |key: &Key, is_due: bool| Vec::from_iter(is_due.then(|| request!["DEL", key.name]));
         let (db, requests) = match record {
+            Record::Omitted(_) => (0, Vec::new()),
             Record::Library(source) => (0, vec![load(source, true)]),
             Record::Whole(key, value) => (key.db, vec![create(key, value, true)]),
             Record::Part(key, part) => {

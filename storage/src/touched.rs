@@ -31,6 +31,7 @@ pub struct Touched {
     pub emptied: Vec<u32>,
     /// How many large values are gone whose rows are deleted later.
     pub(crate) buried: u64,
+    pub(crate) removed: crate::stats::Removed,
     /// What scripts have published.
     pub messages: Vec<Message>,
     /// What they have called.
@@ -79,6 +80,7 @@ pub(crate) struct Mark {
     keys: usize,
     emptied: usize,
     messages: usize,
+    removed: crate::stats::Removed,
     buried: u64,
     effects: usize,
     expired_fields: usize,
@@ -159,6 +161,7 @@ impl Touched {
             emptied: self.emptied.len(),
             messages: self.messages.len(),
             buried: self.buried,
+            removed: self.removed,
             effects: self.effects.list.len(),
             expired_fields: self.effects.expired_fields.len(),
         }
@@ -171,6 +174,7 @@ impl Touched {
         self.emptied.truncate(mark.emptied);
         self.messages.truncate(mark.messages);
         self.buried = mark.buried;
+        self.removed = mark.removed;
         self.begun = mark.changes;
         self.effects.list.truncate(mark.effects);
         self.effects.changes_seen = mark.changes;

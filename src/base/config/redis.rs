@@ -35,6 +35,7 @@ pub const ALIASES: &[(&str, &str)] = &[
     ("lua-time-limit", "busy-reply-threshold"),
     ("min-slaves-max-lag", "min-replicas-max-lag"),
     ("min-slaves-to-write", "min-replicas-to-write"),
+    ("raft.log_keep_bytes", "repl-backlog-size"),
     ("slave-priority", "replica-priority"),
 ];
 

@@ -36,7 +36,7 @@ impl Seed {
         }
         let seed = Self(data);
         let dir = seed.dir();
-        let made = remove_if_there(&dir).and_then(|()| std::fs::create_dir(&dir));
+        let made = remove_if_there(&dir).and_then(|()| crate::private::create_dir(&dir));
         made.and_then(|()| sync_dir(data_dir)).map_err(failed(&dir))?;
         Ok(seed)
     }

@@ -1,6 +1,8 @@
 //! The sandbox: all that a script finds when it begins. It is built once a thread, and never changed.
 
-use resp::REDIS_VERSION;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use super::{api, register};
 use crate::library::{Args, Native, one};
@@ -37,8 +39,8 @@ fn functions(rows: &'static [Native]) -> impl Iterator<Item = Field> {
 }
 
 /// What `redis` has at all times.
-fn redis_basics() -> Vec<Field> {
-    let parts = REDIS_VERSION.split('.').flat_map(str::parse::<usize>);
+fn redis_basics(version: &'static str) -> Vec<Field> {
+    let parts = version.split('.').flat_map(str::parse::<usize>);
     let numbers = [
         ("REDIS_VERSION_NUM", parts.fold(0, |all, part| all << 8 | part)),
         ("LOG_DEBUG", 0),
@@ -52,11 +54,18 @@ fn redis_basics() -> Vec<Field> {
         ("REPL_ALL", 3),
     ];
     let numbers = numbers.into_iter().map(|(name, number)| (name, number.into()));
-    numbers.chain([("REDIS_VERSION", REDIS_VERSION.into())]).chain(functions(api::LOG)).collect()
+    numbers.chain([("REDIS_VERSION", version.into())]).chain(functions(api::LOG)).collect()
 }
 
 impl Globals {
-    pub(super) fn new() -> Self {
+    /// This thread's sandbox for a Redis version.
+    pub(super) fn of(version: &'static str) -> Rc<Self> {
+        thread_local!(static ALL: RefCell<BTreeMap<&'static str, Rc<Globals>>> = RefCell::default());
+        let new = || Rc::new(Self::new(version));
+        ALL.with_borrow_mut(|all| Rc::clone(all.entry(version).or_insert_with(new)))
+    }
+
+    fn new(version: &'static str) -> Self {
         let mut tables = Vec::new();
         let mut add = |rows: &'static [Native], fields: &[Field]| {
             let mut table = Table::default();
@@ -76,13 +85,13 @@ impl Globals {
             ("coroutine", add(coroutine::FUNCTIONS, &[]).into()),
             ("math", add(math::FUNCTIONS, &constants).into()),
             ("os", add(base::OS, &[]).into()),
-            ("redis", add(api::FUNCTIONS, &redis_basics()).into()),
+            ("redis", add(api::FUNCTIONS, &redis_basics(version)).into()),
             ("string", string.into()),
             ("struct", add(structs::FUNCTIONS, &[]).into()),
             ("table", add(table::FUNCTIONS, &[]).into()),
         ];
         let for_calls = add(base::FUNCTIONS, &variables);
-        let redis_for_loading = add(register::FUNCTIONS, &redis_basics());
+        let redis_for_loading = add(register::FUNCTIONS, &redis_basics(version));
         let for_loading = add(&[], &[("redis", redis_for_loading.into())]);
         let string_metatable = add(&[], &[("__index", string.into())]);
         let strict = add(STRICT, &[]);

@@ -83,12 +83,10 @@ fn with_vm<T>(
     host: &mut dyn Host,
     run: impl FnOnce(&mut Vm<'_>) -> Result<T, Abort>,
 ) -> Result<T, Abort> {
-    thread_local!(static GLOBALS: Globals = Globals::new());
-    GLOBALS.with(|globals| {
-        let mut vm = Vm::new(host, globals);
-        let result = run(&mut vm)?;
-        vm.pay().map(|()| result)
-    })
+    let globals = Globals::of(host.redis_version());
+    let mut vm = Vm::new(host, &globals);
+    let result = run(&mut vm)?;
+    vm.pay().map(|()| result)
 }
 
 fn answer(

@@ -46,7 +46,7 @@ pub(crate) async fn run(
     reader: Reader,
     batch: Batch,
 ) -> Result<Vec<Replies>, Refusal> {
-    batch.requests()?;
+    batch.requests_under(&server.renames())?;
     let revision = match &reader {
         Reader::User(login) => Some(vouch(server, login, Right::Look).await?),
         Reader::Operator | Reader::Local(_) => None,
@@ -75,7 +75,7 @@ async fn run_at(server: &Arc<Server>, member: u64, visit: Visit) -> Replies {
 /// The replies of this node.
 pub(crate) async fn run_here(server: &Arc<Server>, visit: Visit) -> Result<Vec<Value>, Refusal> {
     let Visit { address, revision, batch } = visit;
-    let requests = batch.requests()?;
+    let requests = batch.requests_under(&server.renames())?;
     let bytes_max = REPLY_BYTES_MAX.min(ALL_REPLY_BYTES_MAX / batch.members.len().max(1));
     let guest = Guest::connect(server, address, revision, bytes_max).map_err(not_let_in)?;
     let replies = tokio::time::timeout(TIME_MAX, converse(guest, batch.db, &requests)).await;

@@ -24,7 +24,7 @@ use talus_admin::backup::{BackupView, Interval};
 use talus_admin::failure::Failure;
 use talus_admin::{Code, Done, Refusal};
 use talus_backup::{Job, Known, Location, Repository, Schedule, Task};
-use talus_base::clock::{now, wall_clock_ms};
+use talus_base::clock::{now, steady_clock_ms};
 use talus_base::config::Config;
 use talus_server::Server;
 
@@ -60,7 +60,7 @@ async fn keep_schedule(server: Arc<Server>, location: Location) {
         let known = look(&server, &location).await.unwrap_or_default();
         let every = known.schedule.map_or(Duration::MAX, |it| Duration::from_secs(it.every_s));
         let goes_on = known.archived.is_some() && known.gap.is_none();
-        let due = known.schedule.and_then(|it| it.due(known.newest(), goes_on, wall_clock_ms()));
+        let due = known.schedule.and_then(|it| it.due(known.newest(), goes_on, steady_clock_ms()));
         let has_rested = started.is_none_or(|at| at.elapsed() >= every.min(RETRY_PAUSE));
         // If a job is running, or nobody can do it now, the next look tells whether it is still due.
         if let Some(task) = due.filter(|_| leads && has_rested)
@@ -155,7 +155,7 @@ pub(super) async fn view(server: &Server) -> Result<BackupView, Refusal> {
 
 /// At the leader: sets the schedule. The others learn of it when they look next.
 pub(super) async fn set_schedule(server: &Server, interval: Interval) -> Result<Done, Refusal> {
-    let since_ms = wall_clock_ms();
+    let since_ms = steady_clock_ms();
     let schedule = interval.every_s.map(|it| Schedule { every_s: it.get(), since_ms });
     repository(server)?.set_schedule(schedule).await?;
     server.backups.changed.notify_one();

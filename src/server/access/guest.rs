@@ -67,6 +67,7 @@ impl Guest {
         address: SocketAddr,
         revision: Option<u64>,
     ) -> Result<(), ReplyError> {
+        server.access().check_seeded()?;
         match refusal(server, address) {
             Some(line) => Err(ReplyError::Raw(line[1..].trim_end().into())),
             None if revision.is_none() && server.requires_password() => Err(ReplyError::NoAuth),
