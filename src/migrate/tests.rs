@@ -292,6 +292,35 @@ fn steps_apply_once_and_end_before_a_command_that_fails() {
 }
 
 #[test]
+fn the_plan_is_replaced_only_from_level_5_and_only_if_unchanged() {
+    let source = Source { server: Endpoint::default(), skips_unknown_commands: false };
+    let progress = Progress::new(1);
+    let log = Log::begin(&source, &progress);
+    let mut plan = log.plan();
+    plan.server.port = 1;
+    let update = plan.update().into_request();
+    assert!(log.apply_at(4, &update).is_error());
+    assert_eq!(log.apply(&update), Reply::OK);
+    assert_eq!((log.plan().server.port, log.progress()), (1, progress));
+    assert!(log.apply(&update).is_error());
+
+    let delayed = log.plan().update().into_request();
+    assert_eq!(log.apply(&Follow::default().into_request()), Reply::OK);
+    assert!(log.apply(&delayed).is_error());
+}
+
+#[test]
+fn the_progress_of_one_stream_keeps_its_released_format() {
+    let released = concat!(
+        r#"{"id":18446744073709551615,"epoch":2,"step":3,"replication_id":"r","offset":4,"db":5,"#,
+        r#""copies":1,"keys":6,"left_out":{"count":0,"first":[]},"problem":null,"has_stopped":false}"#
+    );
+    let progress: Progress = serde_json::from_str(released).unwrap();
+    assert_eq!(progress.offset(), Some(4));
+    assert_eq!(progress.row(), format!("2 3 {released}"));
+}
+
+#[test]
 fn a_url_is_never_repeated() {
     let endpoint = Endpoint::parse("rediss://ann:a%2Fb@[::1]").unwrap();
     assert_eq!(

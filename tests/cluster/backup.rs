@@ -416,3 +416,13 @@ fn a_new_backup_directory_is_private() {
         assert_eq!(dir.metadata().unwrap().mode() & 0o777, 0o700, "{dir:?}");
     }
 }
+
+#[test]
+fn backups_are_verified_in_the_configured_directory() {
+    let backups = Backups::new();
+    let scratch = backups.path("scratch");
+    let node = backups.start_node(&["--set", &format!("backup.verify_dir={scratch}")]);
+    backups.ask(&node, &["create"], 1, &["is not verified", &scratch]);
+    std::fs::create_dir(scratch).unwrap();
+    backups.create(&node);
+}
