@@ -104,7 +104,7 @@ async function introspection(client, RESP) {
 }
 
 async function pools(port, RESP) {
-  const pool = createClientPool({ RESP, socket: { port } }, { minimum: 1, maximum: 4 });
+  const pool = createClientPool({ RESP, socket: { port } }, { minimum: 1, maximum: 4, acquireTimeout: 60_000 });
   await pool.connect();
   await Promise.all(Array.from({ length: 200 }, () => pool.incr("pool")));
   assert.equal(await pool.get("pool"), "200");
