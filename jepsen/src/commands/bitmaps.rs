@@ -18,7 +18,8 @@ pub(super) const ROWS: &[Command] = &[
         let at = spot(&args[1])?;
         Answer::count(bits(&bytes(it, &args[0])?).get(at).copied().unwrap_or(false).into())
     }),
-    read("bitcount", "key | key index | key index index | key index index BIT", |it, args| {
+    // A start without an end is not generated: for a missing key, its reply depends on the version of the server.
+    read("bitcount", "key | key index index | key index index BIT", |it, args| {
         // A start needs an end, but nobody looks at it without a key.
         if args.len() == 2 && it.get(&args[0]).is_some() {
             return Err(SYNTAX.to_owned());
