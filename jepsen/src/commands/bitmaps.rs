@@ -20,10 +20,6 @@ pub(super) const ROWS: &[Command] = &[
     }),
     // A start without an end is not generated: for a missing key, its reply depends on the version of the server.
     read("bitcount", "key | key index index | key index index BIT", |it, args| {
-        // A start needs an end, but nobody looks at it without a key.
-        if args.len() == 2 && it.get(&args[0]).is_some() {
-            return Err(SYNTAX.to_owned());
-        }
         let bits = bits(&bytes(it, &args[0])?);
         let part = range(&args[1..], bits.len(), part_of)?;
         Answer::count(bits[part].iter().filter(|bit| **bit).count())

@@ -92,7 +92,7 @@ fn some_answers_are_known_by_heart() {
     for (commands, expected) in [
         (&["SET a 10", "INCRBY a -3"][..], Reply::Integer(7)),
         (&["SET a foobar", "BITCOUNT a"], Reply::Integer(26)),
-        (&["SET a foobar", "BITCOUNT b 0"], Reply::Integer(0)),
+        (&["SET a foobar", "BITCOUNT b 0 -1"], Reply::Integer(0)),
         (&["SET a ohmytext; SET b mynewtext", "LCS a b LEN"], Reply::Integer(6)),
         (&["SET a Hello", "GETRANGE a -3 -2"], Reply::Bulk(b"ll".to_vec())),
         (&["INCRBYFLOAT a 10.5", "INCRBYFLOAT a -0.5"], Reply::Bulk(b"10".to_vec())),
