@@ -17,6 +17,7 @@ fn requests_at_all_nodes_are_shown_once_and_after_a_restart() {
     let mut monitor = cluster.nodes[0].client().unwrap();
     assert_eq!(monitor.request(&["MONITOR"]).unwrap(), Reply::OK);
     for node in &cluster.nodes {
+        assert!(!node.ask(&["TALUS", "MEMBERS"]).is_error());
         let requests = [vec!["SET", "k", "v"], vec!["GET", "k"], vec!["AUTH", "secret"]];
         node.client().unwrap().pipeline(&requests).unwrap();
         let lines = [(); 3].map(|()| hear(&mut monitor));

@@ -97,7 +97,9 @@ pub fn show(server: &Server, client: &Client, mut db: u32, plan: &Plan, other: O
     let mut show = |command: &'static Command, request: &[Bytes]| {
         let exists = |db: &u32| *db < server.access().users().config.databases();
         db = selects(command, request).filter(exists).unwrap_or(db);
-        if !command.categories().any(|category| category == Category::Admin) {
+        let is_admin = command.categories().any(|category| category == Category::Admin);
+        // Joining nodes poll the member list. Like Redis's replication handshake, it is not client traffic.
+        if !is_admin && command.name != "talus|members" {
             show_everywhere(server, line::write(db, client.address(), request));
         }
     };
