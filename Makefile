@@ -11,6 +11,9 @@ RCLONE := $(CACHE)/rclone-$(RCLONE_VERSION)/bin/rclone
 NEXTEST_VERSION := 0.9.143
 DENY_VERSION := 0.19.0
 DENY := $(CACHE)/cargo-deny-$(DENY_VERSION)/bin/cargo-deny
+RUFF_VERSION := 0.14.10
+MYPY_VERSION := 1.19.1
+PYTHON_LINT := $(CACHE)/ruff-$(RUFF_VERSION)-mypy-$(MYPY_VERSION)
 export CARGO_TARGET_DIR ?= $(CACHE)/target
 TALUS_VALKEY ?= $(VALKEY)
 TALUS_RCLONE ?= $(RCLONE)
@@ -54,7 +57,7 @@ COMPAT := tests/compatibility/run.py --tests $(REDIS_TESTS)
 ARGS ?=
 
 .PHONY: run build dist test test-full one quick differential compat lint audit doc docs jepsen jepsen-full jepsen-mutants simulate bench fix
-.PHONY: fuzz harness upgrade relatives setup setup-lint setup-nextest setup-test setup-compat setup-node setup-clients setup-jepsen setup-jepsen-full setup-bench
+.PHONY: bench-growth fuzz harness upgrade relatives setup setup-lint setup-nextest setup-test setup-compat setup-node setup-clients setup-jepsen setup-jepsen-full setup-bench
 
 run: build
 	$(RELEASE)/talus serve $(ARGS)
@@ -70,6 +73,7 @@ dist: setup
 	$(WITH_STATIC_ROCKSDB) benches/dist.sh $(RELEASE) llvm-profdata-$(LLVM)
 
 # .config/nextest.toml lists the tests that only `make test-full` runs.
+test: export PROPTEST_RNG_SEED ?= 1
 test: setup-test setup-jepsen setup-compat lint
 	cargo nextest run $(CARGO_FLAGS) $(NEXTEST_ARGS)
 	cargo test $(CARGO_FLAGS) --doc --quiet
@@ -137,10 +141,15 @@ simulate: setup
 
 # compare.sh is older than this check.
 SHELL_SCRIPTS = $(filter-out benches/compare.sh,$(wildcard .ci/run .cargo/setup/*.sh benches/*.sh conf/*/*.sh tests/*/*.sh))
+# The other Python files are older than these checks.
+PYTHON_SOURCES := benches/scale
 lint: setup setup-lint
 	cargo fmt --all --check
 	@if command -v shellcheck >/dev/null; then shellcheck --external-sources $(SHELL_SCRIPTS); \
 	  else echo "skipped: shellcheck"; false $(OPTIONAL); fi
+	@if [ -x $(PYTHON_LINT)/bin/mypy ]; then $(PYTHON_LINT)/bin/ruff check --no-cache $(PYTHON_SOURCES) && \
+	  $(PYTHON_LINT)/bin/mypy --strict --cache-dir $(PYTHON_LINT)/cache $(PYTHON_SOURCES); \
+	  else echo "skipped: ruff and mypy"; false $(OPTIONAL); fi
 	@if [ -x $(DENY) ]; then $(DENY) --locked --workspace check bans licenses sources; \
 	  else echo "skipped: licences and versions with known advisories (deny.toml)"; fi
 	cargo clippy $(CARGO_FLAGS) $(LIBFUZZER) --all-targets -- -D warnings
@@ -166,6 +175,7 @@ jepsen: harness setup-jepsen
 
 jepsen-full: harness setup-jepsen-full
 	$(RELEASE)/talus-jepsen suite full --talus $(RELEASE)/talus --out $(JEPSEN_OUT)/full-$(NOW) $(ARGS)
+	$(RELEASE)/talus-jepsen suite large-data --talus $(RELEASE)/talus --out $(JEPSEN_OUT)/large-data-$(NOW) $(ARGS)
 
 jepsen-mutants: harness setup-jepsen-full
 	cargo build --locked --release --bin talus --features mutants
@@ -179,6 +189,10 @@ bench: setup-bench
 	cargo build --locked --release --bin talus --example load
 	benches/compare.sh $(CARGO_TARGET_DIR)/$(BUILD) $(ARGS)
 
+# Each command family at three sizes, next to Redis. Some rows: make bench-growth ARGS="zset json"
+bench-growth: build setup-bench
+	benches/scale/growth.py $(RELEASE)/talus $(ARGS)
+
 fix: setup
 	cargo fmt --all
 	cargo clippy $(CARGO_FLAGS) --all-targets --fix --allow-dirty
@@ -188,7 +202,9 @@ setup:
 	@$(SETUP)/configure.sh $(CACHE) TALUS_VALKEY=$(TALUS_VALKEY) TALUS_RCLONE=$(TALUS_RCLONE) TALUS_CLIENTS=$(CLIENTS)
 
 setup-lint:
-	$(call install,shellcheck) $(OPTIONAL)
+	$(call install,shellcheck python3-venv) $(OPTIONAL)
+	@[ -x $(PYTHON_LINT)/bin/mypy ] || { python3 -m venv $(PYTHON_LINT) && $(PYTHON_LINT)/bin/pip install --quiet \
+	  --disable-pip-version-check ruff==$(RUFF_VERSION) mypy==$(MYPY_VERSION); } $(OPTIONAL)
 	$(call fetch,$(DENY),cargo-deny,$(DENY_VERSION)) $(OPTIONAL)
 
 setup-nextest:
