@@ -90,6 +90,9 @@ pub enum Disk {
     Plain,
     /// A file system of its own, whose power can be cut.
     Ext4,
+    /// The same at four times the size, for runs with large data.
+    #[doc(hidden)]
+    LargeExt4,
 }
 
 /// A cluster to be started.
@@ -192,7 +195,7 @@ impl Options {
     pub fn lacks(&self) -> Vec<String> {
         let mut lacks = [lacks(self.mode), self.target.lacks()].concat();
         lacks.extend(self.binaries.iter().flat_map(|(node, _)| self.target_of(*node).lacks()));
-        if self.disk == Disk::Ext4 {
+        if self.disk != Disk::Plain {
             lacks.extend(disk::lacks());
         }
         if self.clock {
@@ -452,9 +455,10 @@ impl Shared {
         let name = format!("n{number}");
         let store = match self.options.disk {
             Disk::Plain => disk::Store::plain(&self.options.dir.join(name)),
-            Disk::Ext4 => {
+            kind @ (Disk::Ext4 | Disk::LargeExt4) => {
+                let bytes = if kind == Disk::Ext4 { DISK_BYTES } else { 4 * DISK_BYTES };
                 let image = self.options.dir.join(name + ".ext4");
-                disk::Store::ext4(image, DISK_BYTES, &self.mark, number)
+                disk::Store::ext4(image, bytes, &self.mark, number)
             }
         };
         let node = Node::new(number, self.options.target_of(number), store?, self.log(number));

@@ -109,6 +109,9 @@ struct Common {
     /// Faults leave a majority whole, and service must go on
     #[arg(long)]
     liveness: bool,
+    /// Preload ten times as much data as the memory budget of a node
+    #[arg(long)]
+    large_data: bool,
     /// Operations a second and client [default: 200; smoke suite, soak and mutants: 20]
     #[arg(long, value_parser = rate)]
     rate: Option<f64>,
@@ -183,6 +186,8 @@ enum Which {
     Full,
     /// Those runs of the full suite that have shards
     Shards,
+    /// Kills, power loss, partitions and snapshots with --large-data
+    LargeData,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -309,6 +314,7 @@ impl Common {
             rate: self.rate.unwrap_or(rate),
             concurrency: self.concurrency,
             liveness: self.liveness,
+            large_data: self.large_data,
             settings: self.settings.clone(),
             env: Vec::new(),
         })
@@ -479,9 +485,11 @@ fn play_mutants(args: &Mutants, stop: &AtomicBool) -> Result<Verdict, String> {
 
 fn play_suite(args: &Suite, stop: &AtomicBool) -> Result<Verdict, String> {
     let is_smoke = matches!(args.which, Which::Smoke);
-    let base = args.common.config(if is_smoke { RATE_LIGHT } else { RATE })?;
+    let mut base = args.common.config(if is_smoke { RATE_LIGHT } else { RATE })?;
+    base.large_data |= matches!(args.which, Which::LargeData);
     let (jobs, tested) = match args.which {
         Which::Smoke => (suite::SMOKE.to_vec(), test_self()),
+        Which::LargeData => (run::large_data::SUITE.to_vec(), Verdict::Valid),
         Which::Shards => (suite::SHARDS.to_vec(), Verdict::Valid),
         // A target that is asked for is what shall be tested, and no control.
         Which::Full if !base.is_talus() => (suite::full(), Verdict::Valid),

@@ -16,6 +16,8 @@ pub mod clients;
 pub mod command;
 mod config;
 pub mod finals;
+#[doc(hidden)]
+pub mod large_data;
 pub mod mutants;
 pub mod soak;
 mod stage;
@@ -172,6 +174,11 @@ fn play(
         tls.prepare(&config.target, &config.nodes_dir()).map_err(Failure::Cluster)?;
     }
     let cluster = Cluster::start(config.options()).map_err(Failure::Cluster)?;
+    if config.large_data {
+        let addresses = stage::addresses(config, &cluster);
+        let loaded = cluster.network().among_clients(|| large_data::load(&addresses))?;
+        loaded.map_err(|why| Failure::Cluster(Problem::new("--large-data", why)))?;
+    }
     clock.lap("setup");
     let began = Instant::now();
     let recorder = Recorder::new(BufWriter::new(file));

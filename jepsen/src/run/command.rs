@@ -25,6 +25,7 @@ pub fn of(config: &Config) -> String {
     words.extend(config.tls.map(|tls| format!("--tls {}", tls.name())));
     let given = config.settings.iter().map(|(key, value)| quoted(&format!("{key}={value}")));
     words.extend(given.map(|setting| format!("--set {setting}")));
+    words.extend(config.large_data.then(|| "--large-data".to_owned()));
     if config.liveness {
         words.push("--liveness".to_owned());
     }

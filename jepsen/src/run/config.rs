@@ -1,9 +1,9 @@
 //! What a run shall be, and what of it is possible here.
 
-use super::Tls;
+use super::{Tls, large_data};
 use crate::check::coverage;
 use crate::client::seat::Service;
-use crate::cluster::{Mode, Options, Problem, Sample, Target};
+use crate::cluster::{Disk, Mode, Options, Problem, Sample, Target};
 use crate::nemesis::{self, Plan};
 use crate::workload::Row;
 use std::collections::BTreeMap;
@@ -80,6 +80,9 @@ pub struct Config {
     pub concurrency: u32,
     /// Whether faults leave a majority whole, so that service must go on.
     pub liveness: bool,
+    /// Whether the cluster holds ten times as much data as the memory budget of a node.
+    #[doc(hidden)]
+    pub large_data: bool,
     /// Settings of the servers, above all others.
     pub settings: Vec<(String, String)>,
     /// Environment of the servers.
@@ -118,6 +121,12 @@ impl Config {
         let has_shards = self.options().has_shards();
         if !self.is_talus() && (!self.settings.is_empty() || self.tls.is_some() || has_shards) {
             return Err("settings, shards and TLS can only be given to Talus".to_owned());
+        }
+        if self.large_data && !self.is_talus() {
+            return Err("--large-data can only be used with Talus".to_owned());
+        }
+        if self.large_data && (self.has("disk-full") || self.has("disk-low")) {
+            return Err("--large-data cannot be combined with faults that fill the disk".to_owned());
         }
         if let Some(why) = self.workload.needs_one_shard().filter(|_| has_shards) {
             return Err(format!("{} cannot be run: {why}", self.workload.name));
@@ -177,7 +186,10 @@ impl Config {
         let usual = usual.map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
         let usual = usual.chain(self.tls.iter().flat_map(|tls| tls.settings(&self.nodes_dir())));
         // What comes last counts: what a fault needs, and above all what was asked for.
-        let settings = usual.chain(needs.settings.clone()).chain(self.settings.iter().cloned());
+        let large = large_data::SETTINGS.iter().filter(|_| self.large_data);
+        let large = large.map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+        let settings =
+            usual.chain(needs.settings.clone()).chain(large).chain(self.settings.iter().cloned());
         let settings: BTreeMap<String, String> = settings.collect();
         let previous = self.previous.iter().filter(|_| self.is_talus() && self.has("upgrade"));
         let previous = previous.flat_map(|path| (1..=self.nodes).map(|node| (node, path.clone())));
@@ -189,7 +201,10 @@ impl Config {
             binaries: previous.chain(self.binaries.clone()).collect(),
             dir: self.nodes_dir(),
             settings: settings.into_iter().collect(),
-            disk: needs.disk(),
+            disk: match needs.disk() {
+                Disk::Ext4 if self.large_data => Disk::LargeExt4,
+                disk => disk,
+            },
             clock: needs.clock(),
             env: self.env.clone(),
         }

@@ -2,9 +2,9 @@
 
 use super::clients::Load;
 use super::config::Config;
-use super::{Clock, finals};
+use super::{Clock, finals, large_data};
 use crate::check::{Finding, Verdict, availability};
-use crate::client::seat::{Addresses, Service};
+use crate::client::seat::{Addresses, Seat, Service};
 use crate::client::sentinel;
 use crate::cluster::Cluster;
 use crate::history::{Kind, Process, Recorder, Value};
@@ -35,7 +35,7 @@ pub struct Stage<'a> {
 impl Stage<'_> {
     /// All phases, as far as they can be passed, and what is to be said of them.
     pub fn play(&self, plan: &Plan, stop: &AtomicBool, clock: &mut Clock) -> Vec<Finding> {
-        let addresses = self.addresses();
+        let addresses = addresses(self.config, self.cluster);
         let load = Load {
             addresses: &addresses,
             workload: self.workload,
@@ -56,23 +56,16 @@ impl Stage<'_> {
         }
         findings.extend(self.cluster.options().has_shards().then(|| self.at_rest()));
         let converged = self.among_clients(|| self.last_words(&load));
+        if self.config.large_data && converged.is_ok() {
+            let verified = self.among_clients(|| large_data::verify(self.cluster, &addresses));
+            findings.push(verified.unwrap_or_else(large_data::violation));
+        }
         clock.lap("final");
         findings.push(match converged {
             Ok(converged) => converged,
             Err(problem) => Finding::new("convergence", Verdict::Invalid, problem),
         });
         findings
-    }
-
-    fn addresses(&self) -> Addresses {
-        let service = self.config.service();
-        let side = |node| match service {
-            Service::Sentinel => SocketAddr::new(self.cluster.redis(node).ip(), sentinel::PORT),
-            Service::Redis | Service::Etcd => self.cluster.http(node),
-        };
-        let nodes = 1..=self.cluster.nodes();
-        let clients = nodes.clone().map(|node| self.cluster.redis(node)).collect();
-        Addresses { service, clients, side: nodes.map(side).collect() }
     }
 
     /// Carries out something where clients live, on a thread that can be moved there.
@@ -91,7 +84,13 @@ impl Stage<'_> {
     /// Clients at work while things break; findings if not all broke that was to, or a shard stays dark.
     fn load(&self, load: &Load<'_>, plan: &Plan, stop: &AtomicBool) -> Vec<Finding> {
         let (calm, over) = (AtomicBool::new(false), AtomicBool::new(false));
+        let churn = |node| {
+            let seat = Seat::pinned(load.addresses, node);
+            self.among_clients(|| large_data::churn(seat, load.seed, &over))
+        };
         thread::scope(|scope| {
+            let nodes = (1..=self.config.nodes).filter(|_| self.config.large_data);
+            let churners: Vec<_> = nodes.map(|node| scope.spawn(move || churn(node))).collect();
             let conductor =
                 scope.spawn(|| nemesis::conduct(self.cluster, plan, self.recorder, &calm));
             load.start(scope, || self.cluster.enter(), &over);
@@ -105,6 +104,8 @@ impl Stage<'_> {
                 wait(CALM.saturating_sub(healed.elapsed()), stop);
             }
             over.store(true, Ordering::SeqCst);
+            let problems = churners.into_iter().filter_map(|it| it.join().ok()?.err());
+            findings.extend(problems.map(large_data::violation));
             findings
         })
     }
@@ -159,6 +160,18 @@ impl Stage<'_> {
         let details = json!({ "healed_ms": healed, "restarted_ms": restarted });
         Ok(Finding { details, ..Finding::new("convergence", Verdict::Valid, summary) })
     }
+}
+
+/// Where clients reach the nodes.
+pub fn addresses(config: &Config, cluster: &Cluster) -> Addresses {
+    let service = config.service();
+    let side = |node| match service {
+        Service::Sentinel => SocketAddr::new(cluster.redis(node).ip(), sentinel::PORT),
+        Service::Redis | Service::Etcd => cluster.http(node),
+    };
+    let nodes = 1..=cluster.nodes();
+    let clients = nodes.clone().map(|node| cluster.redis(node)).collect();
+    Addresses { service, clients, side: nodes.map(side).collect() }
 }
 
 /// A nemesis that fell over did not do all that it was to do, and nobody knows what.

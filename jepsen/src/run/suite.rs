@@ -253,6 +253,7 @@ pub fn control(base: &Config, stop: &AtomicBool) -> Verdict {
             settings: Vec::new(),
             tls: None,
             shards: 1,
+            large_data: false,
             ..configure(&base, job, number)
         };
         match config.possible() {
@@ -488,6 +489,7 @@ pub(super) mod tests {
             concurrency: 1,
             stretch: 1,
             liveness: false,
+            large_data: false,
             settings: Vec::new(),
             env: Vec::new(),
         };
