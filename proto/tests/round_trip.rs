@@ -47,10 +47,12 @@ prop_compose! {
         seed in any::<u64>(),
         batches in vec(batch(), 0..4),
         steps_max in any::<u64>(), row_steps in any::<u64>(),
+        [work_max, memory_max, rows_max] in any::<[u64; 3]>(),
         lacks_replicas in any::<bool>(), is_full in any::<bool>(), lacks_room in any::<bool>(),
     ) -> log::Entry {
         let split_at = is_full.then_some(level);
-        log::Entry { level, now_ms, seed, batches, steps_max, row_steps, lacks_replicas, is_full, lacks_room, split_at }
+        log::Entry { level, now_ms, seed, batches, steps_max, row_steps, lacks_replicas, is_full, lacks_room, split_at,
+            work_max, memory_max, rows_max }
     }
 }
 

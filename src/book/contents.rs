@@ -62,6 +62,8 @@ pub const PARTS: &[(&str, &[Source])] = &[
         page!("upgrade-format-1"),
         page!("backup"),
         page!("tune"),
+        page!("limits"),
+        page!("scans"),
     ]),
     ("Runbooks", &[
         page!("troubleshoot"),

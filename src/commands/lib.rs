@@ -46,6 +46,8 @@ pub mod introspection;
 mod json;
 mod key_specs;
 mod keys;
+#[doc(hidden)]
+pub mod limits;
 mod lists;
 mod lookups;
 mod modules;
@@ -78,7 +80,7 @@ pub use key_specs::{KeyFlags, KeySpec, Keys};
 pub use keys::Migration;
 #[doc(hidden)]
 pub use keys::follow;
-pub use lookups::{likely_key, lookups};
+pub use lookups::{expect_keys, likely_key, lookups};
 pub use modules::Module;
 pub use pika::PikaVerb;
 pub use reach::{Merge, Reach, needs_one_shard};
@@ -118,10 +120,13 @@ pub fn run(txn: &mut Txn<'_>, request: &[Bytes]) -> Result<Reply> {
 
 /// The same for a request that was resolved before.
 fn run_args(txn: &mut Txn<'_>, args: &mut Args<'_>) -> Result<Reply> {
-    let command = args.command();
+    let (command, held) = (args.command(), txn.steps().held());
     txn.steps().spend(args.rounding_steps())?;
     if command.names_database() {
         args.limit_databases(databases::count(&txn.view())?);
+    }
+    if lookups::may_have_many_keys(args.request()) {
+        expect_keys(&txn.view(), [args.request()]);
     }
     txn.begin_event(command.event);
     let reply = match command.handler {
@@ -137,12 +142,16 @@ fn run_args(txn: &mut Txn<'_>, args: &mut Args<'_>) -> Result<Reply> {
     };
     // Also where a command went on after it had been told.
     txn.steps().check()?;
+    txn.steps().release_to(held);
     let reply = reply?;
     if txn.records_effects() && command.is_write() {
         effects::record(txn, args, &reply)?;
+        txn.steps().release_to(held);
     }
     // It is held until all of its entry is applied, on every replica.
-    txn.steps().spend(reply.held_bytes() as u64)?;
+    let bytes = reply.held_bytes() as u64;
+    txn.steps().spend(bytes)?;
+    txn.steps().reserve(bytes)?;
     Ok(reply)
 }
 
@@ -168,6 +177,10 @@ pub fn read(view: &View<'_>, request: &[Bytes], seed: u64) -> Result<Reply> {
 /// The same for a request that was resolved before, and has its budget if it needs one.
 fn read_args(view: &View<'_>, args: &mut Args<'_>, seed: u64) -> Result<Reply> {
     view.steps().spend(args.rounding_steps())?;
+    if lookups::may_have_many_keys(args.request()) {
+        expect_keys(view, [args.request()]);
+    }
+    let held = view.steps().held();
     let reply = match args.command().handler {
         Handler::Read { read, .. } => read(view, args),
         Handler::Sample { sample, .. } => sample(view, args, seed),
@@ -175,16 +188,14 @@ fn read_args(view: &View<'_>, args: &mut Args<'_>, seed: u64) -> Result<Reply> {
         _ if args.command().is_script() => scripting::answer(view, args, seed, None),
         _ => Err(not_in_the_log().into()),
     };
-    view.steps().check()?;
+    view.steps().release_to(held);
+    view.steps().reserve(reply.as_ref().map_or(0, Reply::held_bytes) as u64)?;
     reply
 }
 
 fn within_read_budget(view: &View<'_>, read: impl FnOnce() -> Result<Reply>) -> Result<Reply> {
-    view.steps().within_read_budget(read).map_err(|steps| {
-        errors::refuse(format!(
-            "ERR the request takes more than {steps} steps of work; see limits.request_steps_max"
-        ))
-    })?
+    let reply = view.steps().within_read_quota(read);
+    reply.map_err(|(resource, quota)| limits::exceeded(resource, quota, ""))?
 }
 
 impl Command {
@@ -206,6 +217,9 @@ impl Command {
         if let Handler::Read { give, .. } = self.handler
             && !self.needs_read_budget()
         {
+            if lookups::may_have_many_keys(request) {
+                expect_keys(view, [request]);
+            }
             let args = &mut Args::new(self, request);
             view.steps().spend(args.rounding_steps())?;
             return give(view, args, out);

@@ -34,6 +34,7 @@ pub struct Commands {
     db: u32,
     unit: Unit,
     is_in_transaction: bool,
+    is_oversized: bool,
     unit_bytes_max: usize,
     databases: u32,
 }
@@ -55,6 +56,7 @@ impl Commands {
             db,
             unit,
             is_in_transaction: false,
+            is_oversized: false,
             unit_bytes_max,
             databases: databases::MAX,
         }
@@ -76,6 +78,11 @@ impl Commands {
         self.end - self.offset
     }
 
+    /// Whether [`Self::next`] has failed because a unit exceeds the size limit.
+    pub(crate) fn is_oversized(&self) -> bool {
+        self.is_oversized
+    }
+
     /// The next unit, if all of it has come.
     #[expect(clippy::should_implement_trait, reason = "more units can follow a `None`")]
     pub fn next(&mut self) -> io::Result<Option<Unit>> {
@@ -83,9 +90,10 @@ impl Commands {
     }
 
     fn read(&mut self) -> Result<Option<Unit>, String> {
-        while let Some(request) =
-            self.decoder.decode(&mut self.buffer).map_err(|it| it.to_string())?
-        {
+        while let Some(request) = self.decoder.decode(&mut self.buffer).map_err(|error| {
+            self.is_oversized = matches!(error, resp::ProtocolError::Request);
+            error.to_string()
+        })? {
             self.take(request)?;
             let offset = self.end - self.buffer.len() as u64;
             if !self.is_in_transaction {
@@ -93,6 +101,7 @@ impl Commands {
                 return Ok(Some(Unit { offset, db: self.db, ..std::mem::take(&mut self.unit) }));
             }
             if offset - self.offset > self.unit_bytes_max as u64 {
+                self.is_oversized = true;
                 return Err("a transaction is too large".into());
             }
         }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use resp::{Protocol, Reply, ReplyDecoder, Request};
-use storage::{Options, PREFETCHED_MAX, Shared, Store, Txn};
+use storage::{Options, PREFETCHED_MAX, Quota, Shared, Store, Txn};
 
 use super::requests::{self, BATCH_WEIGHT, InPlace};
 use super::server::Server;
@@ -20,8 +20,8 @@ use talus_commands::{Error, databases, feature_level};
 const INDEX: u64 = 1;
 /// For its caches and what waits to be written.
 const MEMORY_BYTES: usize = 512 << 20;
-/// What one request may cost: a few seconds, or gigabytes.
-const STEPS_MAX: u64 = 4_000_000_000;
+/// What one request may cost. No client waits for it, so the work limit is the highest that a node accepts.
+const QUOTA: Quota = Quota { steps: 1_000_000_000_000, memory: 8 << 30, disk: u64::MAX };
 
 /// One who writes to it or reads from it.
 pub struct Local {
@@ -124,13 +124,13 @@ fn transaction(store: &Store) -> Txn<'_> {
     txn
 }
 
-/// Returns the steps that it took.
+/// Returns the memory that its changes take.
 fn run(txn: &mut Txn<'_>, db: u32, request: &[Bytes]) -> io::Result<u64> {
     txn.select(db);
-    txn.steps().grant(STEPS_MAX);
+    txn.steps().grant_quota(QUOTA);
     match talus_commands::run(txn, request) {
         Ok(Reply::Error(error)) => Err(failure(request, error.into())),
-        Ok(_) => Ok(STEPS_MAX - txn.steps().budget()),
+        Ok(_) => Ok(txn.steps().memory_used()),
         Err(error) => Err(failure(request, error)),
     }
 }
@@ -139,7 +139,9 @@ fn failure(request: &[Bytes], error: Error) -> io::Error {
     let request = super::commands::shown(request);
     match error {
         Error::Reply(error) => invalid(format!("{request} fails: {error}")),
-        Error::TooMuch => invalid(format!("{request} exceeds the work limit for one request")),
+        Error::TooMuch => {
+            invalid(format!("{request} exceeds the work or memory limit for one request"))
+        }
         Error::Fault(fault) => io::Error::other(fault),
     }
 }

@@ -275,7 +275,7 @@ fn steps_apply_once_and_end_before_a_command_that_fails() {
         store: &|| Ok(log.store.clone()),
         log_time: 0,
         string_bytes_max: 100,
-        unit_bytes_max: 100,
+        limits: &|| follow::Limits { unit_bytes: 100, ..follow::Limits::default() },
     };
     let why = follow::follow(&node, &plan, first.clone()).to_string();
     assert!(why.contains("LPUSH fails here: WRONGTYPE"), "{why}");

@@ -11,6 +11,8 @@ const BYTES_MAX: usize = 256 << 10;
 /// What a key costs that is kept for tracking, and each of its bytes: a budget of 10⁹ keeps some 30 MB.
 const READ_STEPS: u64 = 2000;
 const READ_BYTE_STEPS: u64 = 32;
+/// From feature level 5, it is charged as memory instead.
+const READ_BYTES: u64 = 128;
 
 /// The calls that were made on one transaction or view.
 #[derive(Debug, Default, Clone)]
@@ -49,7 +51,9 @@ impl Calls {
         steps: &Steps,
     ) -> Result<()> {
         for key in keys.take_while(|_| author != 0) {
-            steps.hold(READ_STEPS + READ_BYTE_STEPS * key.len() as u64)?;
+            let bytes = key.len() as u64;
+            steps.retain(READ_BYTES + bytes);
+            steps.hold(steps.rate(READ_STEPS + READ_BYTE_STEPS * bytes, 0))?;
             self.reads.push((author, key.clone()));
         }
         Ok(())

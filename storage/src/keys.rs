@@ -4,8 +4,10 @@ use crate::Millis;
 use crate::collections::Collection;
 use crate::error::Result;
 use crate::header::{Body, Entry, Header};
+use crate::json::Branch;
 use crate::layout::{CHUNK_BYTES, Home};
 use crate::options::INLINE_BYTES_MAX;
+use crate::retained::EVENT_BYTES;
 use crate::row::{Column, Row};
 use crate::steps;
 use crate::txn::{Found, Txn};
@@ -78,6 +80,9 @@ impl Txn<'_> {
             return Ok(true);
         }
         let target = self.find(to_db, to)?;
+        if entry.header.kind.is_bytes() {
+            self.steps().retain_chunks(entry.header.size);
+        }
         self.steps().spend(cost(&source))?;
         let body = match entry.body {
             Body::Inline(_) => entry.body,
@@ -110,6 +115,11 @@ impl Txn<'_> {
     /// The rows that a large value may have: in which column, under which numbers.
     fn rows_of(&self, found: &Found) -> Result<(Column, Vec<u64>)> {
         let Some((row, entry)) = &found.old else { return Ok((Column::Chunks, Vec::new())) };
+        if let Some((root, _)) = Branch::root(row, entry)? {
+            let mut numbers = Vec::new();
+            root.list_pages(self, &mut numbers)?;
+            return Ok((Column::Pages, numbers));
+        }
         if entry.header.kind.is_bytes() {
             let chunks = entry.header.size.div_ceil(CHUNK_BYTES as u64);
             return Ok((Column::Chunks, (0..chunks).collect()));
@@ -139,6 +149,7 @@ impl Txn<'_> {
         if has_keys && let Some(space) = self.state.root.remove(db) {
             self.state.dead_keys += space.keys();
         }
+        self.steps().retain(EVENT_BYTES);
         self.state.touched.emptied.push(db);
     }
 
@@ -152,6 +163,7 @@ impl Txn<'_> {
     /// Lets two databases exchange their keys.
     pub fn swap_db(&mut self, a: u32, b: u32) {
         if a != b {
+            self.steps().retain(EVENT_BYTES);
             self.state.root.swap(a, b);
             self.state.touched.emptied.extend([a, b]);
         }

@@ -1,11 +1,11 @@
 //! Steps: what the work for a request costs, counted instead of timed.
 //!
-//! A step is about what takes a nanosecond. Two limits are counted down, for two reasons. The
-//! *budget* is what a request of the log may cost at all. Its steps follow from the request and the
-//! state alone, so every replica stops at the same point. The *allowance* is what may be done where
-//! others wait: on the thread of consensus, or while the committed state is locked. It also counts
-//! what happens to be slow here, such as a row that must come from a file; whoever exceeds it begins
-//! again where nobody waits, and nobody hears of it.
+//! A step is about a nanosecond. A request has limits on work (the *budget*), memory and disk reads. Their charges
+//! follow from the request and the state alone, so every replica stops at the same point. Below feature level 5,
+//! memory and disk reads are charged to the budget instead.
+//!
+//! The *allowance* limits work that blocks others: on the consensus thread, or while the committed state is locked.
+//! It also counts what is slow on this node only. Work that exceeds it restarts on another thread.
 //!
 //! Where everybody waits no file is read at all: the work ends at the row that is not in memory, which
 //! somebody else fetches ([`crate::Store::fetch`]) before it begins again.
@@ -21,6 +21,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 
 use crate::error::{Error, Result};
+use crate::retained::Ledger;
 use crate::row::Column;
 
 /// Looking a key up, and changing it.
@@ -61,11 +62,57 @@ const LOOKUPS_FREE: u64 = 256;
 /// No limit that any work comes near to.
 const UNLIMITED: i64 = i64::MAX;
 
+/// The feature level from which charges are calibrated and the limits are separate.
+const CALIBRATED_LEVEL: u32 = 5;
+
+/// Hashing a byte of a key and computing its slot, from feature level 5.
+const KEY_BYTE: u64 = 4;
+
+/// The memory of an entry in the set of rows that were paid for.
+const PAID_ROW_BYTES: u64 = 48;
+
+/// The limits of one request.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Quota {
+    /// Steps of work.
+    pub steps: u64,
+    /// Bytes in use at one time. Applies from feature level 5.
+    pub memory: u64,
+    /// The sum of the prices of rows ([`Steps::set_row_price`]). Applies from feature level 5.
+    pub disk: u64,
+}
+
+impl Quota {
+    /// No limits.
+    pub const UNLIMITED: Self = Self { steps: u64::MAX, memory: u64::MAX, disk: u64::MAX };
+}
+
+/// What a [`Quota`] limits.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Resource {
+    /// Steps.
+    Work,
+    /// Bytes.
+    Memory,
+    /// Rows that are expected to come from disk.
+    DiskReads,
+}
+
 /// What may be done yet. Below zero: that was too much.
 #[derive(Debug)]
 pub struct Steps {
     budget: Cell<i64>,
-    read_budget: Cell<Option<u64>>,
+    is_calibrated: Cell<bool>,
+    memory_max: Cell<u64>,
+    held: Cell<u64>,
+    retained: Cell<u64>,
+    disk: Cell<i64>,
+    /// Exceeding any limit exhausts the budget, so that checks stay cheap. This records which limit it was.
+    cause: Cell<Resource>,
+    ledger: RefCell<Ledger>,
+    read_quota: Cell<Option<Quota>>,
     allowance: Cell<i64>,
     spares_files: Cell<bool>,
     left: RefCell<Option<RowInFile>>,
@@ -96,7 +143,14 @@ impl Default for Steps {
     fn default() -> Self {
         Self {
             budget: Cell::new(UNLIMITED),
-            read_budget: Cell::default(),
+            is_calibrated: Cell::default(),
+            memory_max: Cell::new(u64::MAX),
+            held: Cell::default(),
+            retained: Cell::default(),
+            disk: Cell::new(UNLIMITED),
+            cause: Cell::new(Resource::Work),
+            ledger: RefCell::default(),
+            read_quota: Cell::default(),
             allowance: Cell::new(UNLIMITED),
             spares_files: Cell::default(),
             left: RefCell::default(),
@@ -109,9 +163,51 @@ impl Default for Steps {
 }
 
 impl Steps {
-    /// Begins a request that may cost so many steps, on every replica.
+    /// Charges by the rules of a feature level from now on.
+    #[doc(hidden)]
+    #[inline]
+    pub fn set_level(&self, level: u32) {
+        self.is_calibrated.set(level >= CALIBRATED_LEVEL);
+    }
+
+    /// Unlimited steps that charge by the rules of a feature level.
+    #[doc(hidden)]
+    #[inline]
+    pub fn at_level(level: u32) -> Self {
+        Self { is_calibrated: Cell::new(level >= CALIBRATED_LEVEL), ..Self::default() }
+    }
+
+    /// Whether the rules of feature level 5 are in force.
+    #[doc(hidden)]
+    #[inline]
+    pub fn is_calibrated(&self) -> bool {
+        self.is_calibrated.get()
+    }
+
+    /// Picks the charge for the feature level.
+    #[doc(hidden)]
+    #[inline]
+    pub fn rate(&self, released: u64, calibrated: u64) -> u64 {
+        if self.is_calibrated() { calibrated } else { released }
+    }
+
+    /// Begins a request that may cost so many steps, on every replica. The same number limits its bytes of memory and
+    /// the prices of its rows.
     pub fn grant(&self, budget: u64) {
-        self.budget.set(i64::try_from(budget).unwrap_or(UNLIMITED));
+        self.grant_quota(Quota { steps: budget, memory: budget, disk: budget });
+    }
+
+    /// Begins a request with separate limits.
+    #[doc(hidden)]
+    #[inline]
+    pub fn grant_quota(&self, quota: Quota) {
+        self.budget.set(i64::try_from(quota.steps).unwrap_or(UNLIMITED));
+        self.disk.set(i64::try_from(quota.disk).unwrap_or(UNLIMITED));
+        self.memory_max.set(quota.memory);
+        self.held.set(0);
+        self.retained.set(0);
+        self.ledger.take();
+        self.cause.set(Resource::Work);
         if self.lookups.take() > LOOKUPS_FREE {
             self.paid.take();
         }
@@ -119,12 +215,25 @@ impl Steps {
 
     /// Names the budget of [`Steps::within_read_budget`].
     pub fn set_read_budget(&self, budget: u64) {
-        self.read_budget.set(Some(budget));
+        self.set_read_quota(Quota { steps: budget, memory: budget, disk: budget });
     }
 
-    /// That budget, where there is one and it is not in use.
+    /// As [`Steps::set_read_budget`], with separate limits.
+    #[doc(hidden)]
+    pub fn set_read_quota(&self, quota: Quota) {
+        self.read_quota.set(Some(quota));
+    }
+
+    /// Makes all reads from now on share one quota, including those that would have their own.
+    #[doc(hidden)]
+    pub fn share_quota(&self, quota: Quota) {
+        self.read_quota.take();
+        self.grant_quota(quota);
+    }
+
+    /// The lower of its limits on steps and bytes, where there is one and it is not in use.
     pub fn read_budget(&self) -> Option<u64> {
-        self.read_budget.get()
+        self.read_quota.get().map(|quota| quota.steps.min(quota.memory))
     }
 
     /// Does a read that needs a budget although it is in no log. One within another shares that one's.
@@ -132,12 +241,22 @@ impl Steps {
     /// # Errors
     /// The budget, if it was exceeded.
     pub fn within_read_budget<T>(&self, read: impl FnOnce() -> T) -> Result<T, u64> {
-        let Some(budget) = self.read_budget.take() else { return Ok(read()) };
-        self.grant(budget);
+        self.within_read_quota(read).map_err(|(_, quota)| quota.steps)
+    }
+
+    /// As [`Steps::within_read_budget`].
+    ///
+    /// # Errors
+    /// Which limit of which quota was exceeded.
+    #[doc(hidden)]
+    pub fn within_read_quota<T>(&self, read: impl FnOnce() -> T) -> Result<T, (Resource, Quota)> {
+        let Some(quota) = self.read_quota.take() else { return Ok(read()) };
+        self.grant_quota(quota);
         let result = read();
-        let fits = self.budget.replace(UNLIMITED) >= 0;
-        self.set_read_budget(budget);
-        if fits { Ok(result) } else { Err(budget) }
+        let exceeded = self.exceeded();
+        self.grant_quota(Quota::UNLIMITED);
+        self.set_read_quota(quota);
+        exceeded.map_or(Ok(result), |resource| Err((resource, quota)))
     }
 
     /// From now on each row that a request looks up costs so much more, once.
@@ -153,7 +272,18 @@ impl Steps {
         }
         self.lookups.update(|lookups| lookups + 1);
         let is_new = self.lookups.get() > LOOKUPS_FREE && self.paid.borrow_mut().insert(row());
-        if is_new { self.spend_by_rule(self.row_price.get()) } else { Ok(()) }
+        if !is_new {
+            return Ok(());
+        }
+        if !self.is_calibrated() {
+            return self.spend_by_rule(self.row_price.get());
+        }
+        take(&self.disk, self.row_price.get());
+        if self.disk.get() < 0 {
+            self.exceed(Resource::DiskReads);
+        }
+        self.retain(PAID_ROW_BYTES);
+        self.check()
     }
 
     /// Lets work go on here for so many steps.
@@ -217,12 +347,12 @@ impl Steps {
     /// [`Error::TooMuch`] if that is more than is left.
     #[inline]
     pub fn spend(&self, steps: u64) -> Result<()> {
-        take(&self.budget, steps);
-        take(&self.allowance, steps);
+        self.owe(steps);
         self.check()
     }
 
-    /// Charges bytes that are held until the request ends, which costs more memory than time.
+    /// Charges bytes that are copied into memory, a step each. From feature level 5 they also count as memory until
+    /// they are released or the command ends.
     ///
     /// # Errors
     /// As [`Steps::spend`].
@@ -230,7 +360,121 @@ impl Steps {
     pub fn hold(&self, bytes: u64) -> Result<()> {
         take(&self.budget, bytes);
         take(&self.allowance, read(bytes));
+        self.reserve(bytes)
+    }
+
+    /// Charges memory but no work. Charges nothing below feature level 5.
+    ///
+    /// # Errors
+    /// As [`Steps::spend`].
+    #[doc(hidden)]
+    #[inline]
+    pub fn reserve(&self, bytes: u64) -> Result<()> {
+        self.occupy(&self.held, bytes);
         self.check()
+    }
+
+    /// Returns memory that was held or reserved.
+    #[doc(hidden)]
+    #[inline]
+    pub fn release(&self, bytes: u64) {
+        self.held.update(|held| held.saturating_sub(bytes));
+    }
+
+    /// The bytes that are held or reserved.
+    #[doc(hidden)]
+    #[inline]
+    pub fn held(&self) -> u64 {
+        self.held.get()
+    }
+
+    /// Releases everything since [`Steps::held`] returned `mark`.
+    #[doc(hidden)]
+    #[inline]
+    pub fn release_to(&self, mark: u64) {
+        self.held.update(|held| held.min(mark));
+    }
+
+    /// Charges memory that outlives the command, such as a written row. The next check reports an excess. Charges
+    /// nothing below feature level 5.
+    #[doc(hidden)]
+    #[inline]
+    pub fn retain(&self, bytes: u64) {
+        self.occupy(&self.retained, bytes);
+    }
+
+    /// The bytes that are held, reserved or retained.
+    #[doc(hidden)]
+    #[inline]
+    pub fn memory_used(&self) -> u64 {
+        self.held.get().saturating_add(self.retained.get())
+    }
+
+    /// How many more bytes [`Steps::hold`] accepts.
+    #[doc(hidden)]
+    #[inline]
+    pub fn memory_left(&self) -> u64 {
+        self.rate(self.budget(), self.memory_max.get().saturating_sub(self.memory_used()))
+    }
+
+    #[inline]
+    fn occupy(&self, counter: &Cell<u64>, bytes: u64) {
+        if self.is_calibrated() {
+            counter.update(|sum| sum.saturating_add(bytes));
+            if self.memory_used() > self.memory_max.get() {
+                self.exceed(Resource::Memory);
+            }
+        }
+    }
+
+    /// Charges the memory of a row in place of its previous version in this request.
+    #[inline]
+    pub(crate) fn retain_row(&self, row: u64, bytes: u64) {
+        if self.is_calibrated() && self.memory_max.get() != u64::MAX {
+            let previous = self.ledger.borrow_mut().replace(row, bytes);
+            self.retained.update(|retained| retained - previous);
+            self.retain(bytes);
+        }
+    }
+
+    /// Makes every row count as new. After a rollback, replicas may reuse a generation for different values.
+    pub(crate) fn forget_rows(&self) {
+        if self.is_calibrated() {
+            self.ledger.take();
+            self.paid.take();
+        }
+    }
+
+    /// Charges work. The next check reports an excess.
+    #[inline]
+    pub(crate) fn owe(&self, steps: u64) {
+        take(&self.budget, steps);
+        take(&self.allowance, steps);
+    }
+
+    /// Charges looking up a key.
+    #[inline]
+    pub(crate) fn spend_on_key(&self, key: &[u8]) -> Result<()> {
+        self.spend(KEY + self.rate(0, KEY_BYTE * key.len() as u64))
+    }
+
+    /// What is left of [`Quota::disk`].
+    #[doc(hidden)]
+    pub fn disk_left(&self) -> u64 {
+        self.disk.get().try_into().unwrap_or(0)
+    }
+
+    #[cold]
+    fn exceed(&self, resource: Resource) {
+        if self.budget.replace(-1) >= 0 {
+            self.cause.set(resource);
+        }
+    }
+
+    /// The first limit that the request exceeded, if any.
+    #[doc(hidden)]
+    pub fn exceeded(&self) -> Option<Resource> {
+        (self.budget.get() < 0).then(|| self.cause.get())
     }
 
     /// Charges an element of so many bytes that is passed by, and perhaps held.
@@ -294,6 +538,23 @@ mod tests {
         assert!(!steps.is_cut_short());
         steps.grant(1);
         assert!(steps.check().is_ok());
+    }
+
+    #[test]
+    fn memory_is_a_separate_limit_from_level_5() {
+        let quota = Quota { steps: 10_000, memory: 100, disk: 0 };
+        let [old, new] = [4, 5].map(Steps::at_level);
+        old.grant_quota(quota);
+        assert!(old.hold(500).is_ok() && old.reserve(u64::MAX).is_ok() && old.budget() == 9500);
+        new.grant_quota(quota);
+        new.retain(40);
+        for _ in 0..10 {
+            assert!(new.hold(60).is_ok() && new.memory_left() == 0);
+            new.release_to(0);
+        }
+        assert_eq!(new.reserve(61), Err(Error::TooMuch));
+        new.release(61);
+        assert_eq!((new.spend(1), new.exceeded()), (Err(Error::TooMuch), Some(Resource::Memory)));
     }
 
     #[test]

@@ -159,7 +159,8 @@ def compare(unit, options, rows):
     begun = time.monotonic()
     # Units that begin at the same moment must not find the same port free.
     port = options.port + 2 * all_units(options).index(unit)
-    talus = Server([options.talus, "serve", "--port", "{port}", "--data-dir", "{dir}/data"], port, FIXED_PACKING="1")
+    talus = Server([options.talus, "serve", "--port", "{port}", "--data-dir", "{dir}/data",
+                    "--set", "limits.request_steps_max=1000000000"], port, FIXED_PACKING="1")
     redis = Server(["redis-server", "--port", "{port}", "--dir", "{dir}", "--save", "",
                     "--enable-debug-command", "yes"], port + 400)
     # Redis passes all tests of these units, as the whole run shows, so the fast part goes without it.

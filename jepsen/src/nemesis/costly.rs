@@ -26,6 +26,7 @@ pub(super) fn costly(cluster: &Cluster, cost: Cost) -> Installed<'_> {
         return Err(Problem::new("unsupported", "the others may well suffer by it"));
     }
     cluster.wait_until_well()?;
+    set_strict_budget(cluster)?;
     let (at, begun) = (leader(cluster)?, Instant::now());
     let effect = Effect::of(cost.name(), &[at], move || clear(cluster));
     Ok(effect.driven(move |until| {
@@ -36,6 +37,20 @@ pub(super) fn costly(cluster: &Cluster, cost: Cost) -> Installed<'_> {
             suffered.and(asked.join().unwrap_or_else(panicked))
         })
     }))
+}
+
+/// With the default limit, a runaway blocks its shard for a minute. Earlier releases have this limit by default.
+fn set_strict_budget(cluster: &Cluster) -> Outcome {
+    let stop = std::sync::atomic::AtomicBool::new(false);
+    let set = command(&["CONFIG", "SET", "limits.request_steps_max", "1000000000"]);
+    let requests = [set, command(&["ECHO", END])].concat();
+    for node in 1..=cluster.nodes() {
+        let (at, until) =
+            (cluster.redis(node), Until { end: Instant::now() + CONNECT_MAX, stop: &stop });
+        // A node that is down does not lead.
+        let _ = cluster.network().among_clients(|| pour(at, &requests, &until))?;
+    }
+    Ok(())
 }
 
 /// Looks whether anybody suffers; the first who does is a finding.

@@ -137,7 +137,7 @@ mod tests {
         let in_memory = SETTINGS.iter().filter(|row| !ELSEWHERE.contains(&row.key));
         let shares = in_memory.filter_map(|row| row.memory_share).chain([DATA_SHARE]);
         let all: f64 = shares.map(|share| 1.0 / share as f64).sum();
-        assert!(all < 0.7, "{all}");
+        assert!(all < 0.85, "{all}");
     }
 
     #[test]

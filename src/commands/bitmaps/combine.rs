@@ -61,6 +61,13 @@ impl Operation {
             sources.push(view.long_string(key)?);
         }
         let len = sources.iter().flatten().map(LongString::len).max().unwrap_or_default();
+        let steps = view.steps();
+        // Before the result is allocated: itself, and the rows that it becomes.
+        steps.reserve(3 * len)?;
+        steps.release(2 * len);
+        // AND clears the rest of the result after each shorter source.
+        let passes = if self == Self::And { keys.len() as u64 } else { 1 };
+        steps.spend(steps.rate(0, len + passes * len / 8))?;
         let mut result = vec![0; len as usize];
         for (number, source) in sources.iter().enumerate() {
             // The first one is what others are combined with.

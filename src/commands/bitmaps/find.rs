@@ -11,6 +11,9 @@ use super::offsets::{Unit, bit_range, bytes_of, check_range};
 use crate::strings::clamped;
 use crate::{Args, Parse, Read, Result};
 
+/// The work of searching a byte, from feature level 5.
+const BYTE_STEPS: u64 = 3;
+
 /// BITPOS key bit [start [end [BYTE | BIT]]]
 pub(super) struct BitPos {
     key: Bytes,
@@ -62,7 +65,10 @@ impl Read for BitPos {
         if bits.is_empty() {
             return Ok(Reply::Integer(-1));
         }
-        Ok(match self.find(&string, &bits)? {
+        let found = self.find(&string, &bits)?;
+        let searched = (found.unwrap_or(bits.end) - bits.start) / 8;
+        view.steps().spend(view.steps().rate(0, BYTE_STEPS * searched))?;
+        Ok(match found {
             Some(position) => Reply::count(position),
             None if !self.bit && end.is_none() => Reply::count(string.len() * 8),
             None => Reply::Integer(-1),

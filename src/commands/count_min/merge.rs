@@ -44,6 +44,8 @@ impl Merge {
     fn merged(&self, view: &View<'_>) -> Result<Sketch> {
         let mut merged = Sketch::open(view, &self.destination)?;
         view.steps().spend(merged.shape.counters() * SUM_BYTES)?;
+        view.steps().reserve(merged.shape.counters() * SUM_BYTES)?;
+        let held = view.steps().held();
         let (mut sums, mut count) = (vec![0; merged.shape.counters() as usize], 0);
         for (key, weight) in &self.sources {
             let source = Sketch::open(view, key)?;
@@ -54,6 +56,7 @@ impl Merge {
             for (sum, counter) in sums.iter_mut().zip(source.rows(view)?.as_chunks().0) {
                 *sum = add(*sum, u32::from_le_bytes(*counter).into(), *weight)?;
             }
+            view.steps().release_to(held);
         }
         let mut rows = Vec::with_capacity(sums.len() * size_of::<u32>());
         for sum in sums {

@@ -126,8 +126,10 @@ pub(super) fn record(txn: &mut Txn<'_>, args: &Args<'_>, reply: &Reply) -> Resul
         }
     }
     drop(view);
-    txn.steps()
-        .spend(effects.list.iter().map(|it| EFFECT_STEPS + it.request.len() as u64).sum())?;
+    let bytes = effects.list.iter().map(|it| EFFECT_STEPS + it.request.len() as u64).sum();
+    // The effects are copied into the backlog.
+    txn.steps().retain(2 * bytes);
+    txn.steps().spend(bytes)?;
     txn.add_effects(effects.list);
     Ok(())
 }

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use resp::{Reply, ReplyError};
-use storage::{Txn, View};
+use storage::{Steps, Txn, View};
 
 use super::element::trace;
 use super::estimate::Histogram;
@@ -13,10 +13,13 @@ use super::recent;
 use super::value::{REGISTERS, Value};
 use crate::{Args, Parse, Read, Result, Write};
 
-/// What it costs to go through all registers, in [`storage::Steps`].
-const REGISTERS_STEPS: u64 = REGISTERS as u64;
 /// What it costs to hash an element.
 const ELEMENT_STEPS: u64 = 20;
+
+/// Charges going through all registers.
+fn spend_on_registers(steps: &Steps) -> Result<()> {
+    Ok(steps.spend(steps.rate(1, 5) * REGISTERS as u64)?)
+}
 
 /// PFADD key [element ...]
 pub(super) struct PfAdd {
@@ -36,7 +39,8 @@ impl Write for PfAdd {
         let mut value = old.as_deref().map_or_else(|| Ok(Value::new()), Value::read)?;
         let mut has_changed = old.is_none();
         for element in &self.elements {
-            txn.steps().spend(ELEMENT_STEPS + value.search_steps())?;
+            let bytes = txn.steps().rate(0, element.len() as u64);
+            txn.steps().spend(ELEMENT_STEPS + bytes + value.search_steps())?;
             let (register, zeros) = trace(element);
             has_changed |= value.raise(&txn.limits(), register, zeros)?;
         }
@@ -75,7 +79,7 @@ fn count(view: &View<'_>, key: &[u8], text: &[u8]) -> Result<i64> {
     if let Some(count) = value.count() {
         return Ok(count);
     }
-    view.steps().spend(REGISTERS_STEPS)?;
+    spend_on_registers(view.steps())?;
     Ok(recent::estimate(key, text, || Ok(Histogram::of(&value)?.estimate()))?)
 }
 
@@ -91,9 +95,10 @@ impl Union {
     fn of(view: &View<'_>, keys: &[Bytes]) -> Result<Self> {
         let mut all = Self { registers: vec![0; REGISTERS], is_dense: false };
         for key in keys {
-            view.steps().spend(REGISTERS_STEPS)?;
+            spend_on_registers(view.steps())?;
             if let Some(text) = view.string(key)? {
                 all.add(&Value::read(&text)?)?;
+                view.steps().release(text.len() as u64);
             }
         }
         Ok(all)
@@ -128,7 +133,7 @@ impl Write for PfMerge {
         if all.is_dense {
             value.make_dense()?;
         }
-        txn.steps().spend(REGISTERS_STEPS)?;
+        spend_on_registers(txn.steps())?;
         value.raise_all(&txn.limits(), &all.registers)?;
         txn.set_string_keep_deadline(key, &value.into_changed())?;
         Ok(Reply::OK)

@@ -139,11 +139,12 @@ fn outdated() -> Error {
 fn run(txn: &mut Txn<'_>, db: u32, request: &[Bytes]) -> Result<()> {
     restrictions::admit_all(txn, [request].into_iter())?;
     txn.select(db);
+    let held = txn.steps().held();
     match crate::run(txn, request) {
         Ok(Reply::Error(error)) | Err(Error::Reply(error)) => {
             let name = request.first().map(|name| name.escape_ascii().to_string());
             Err(refuse(format!("ERR {} fails here: {error}", name.unwrap_or_default())).into())
         }
-        done => done.map(drop),
+        done => done.map(|_| txn.steps().release_to(held)),
     }
 }

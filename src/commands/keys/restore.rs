@@ -4,6 +4,7 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError, number};
 use storage::{Encoding, Millis, Txn, Usage};
 
+use super::dump::PAYLOAD_BYTE_STEPS;
 use crate::errors::refuse;
 use crate::rdb::{self, Value};
 use crate::{Args, COMPATIBILITY_LEVEL, Parse, Result, Write};
@@ -43,8 +44,7 @@ impl Write for Restore {
             return Err(refuse("BUSYKEY Target key name already exists.").into());
         }
         let deadline = self.deadline(txn.clock())?;
-        let converted = (txn.level() >= COMPATIBILITY_LEVEL).then(|| rdb::portable(&self.payload));
-        let mut value = rdb::decode(converted.as_ref().unwrap_or(&self.payload), txn.steps())?;
+        let mut value = rdb::decode(&self.portable_payload(txn)?, txn.steps())?;
         value.remove_expired(txn.now());
         txn.delete(&self.key)?;
         store(txn, &self.key, &value)?;
@@ -60,6 +60,21 @@ impl Write for Restore {
 }
 
 impl Restore {
+    /// From feature level 5: charges the checksum, and converts a payload that needs it.
+    fn portable_payload(&self, txn: &Txn<'_>) -> Result<Bytes> {
+        if txn.level() < COMPATIBILITY_LEVEL {
+            return Ok(self.payload.clone());
+        }
+        let bytes = self.payload.len() as u64;
+        txn.steps().spend(PAYLOAD_BYTE_STEPS * bytes)?;
+        if rdb::needs_conversion(&self.payload) {
+            // A scanned copy and the new payload, and a checksum for the original and each of them.
+            txn.steps().hold(2 * bytes)?;
+            txn.steps().spend(3 * PAYLOAD_BYTE_STEPS * bytes)?;
+        }
+        Ok(rdb::portable(&self.payload))
+    }
+
     fn option(&mut self, args: &mut Args<'_>) -> Result<(), ReplyError> {
         if args.keyword("REPLACE") {
             self.replaces = true;
@@ -96,6 +111,7 @@ fn store(txn: &mut Txn<'_>, key: &[u8], value: &Value) -> Result<()> {
         Value::Set(members) => txn.set(key)?.replace(Encoding::Intset, members)?,
         Value::SortedSet(members) => txn.sorted_set(key)?.fill(members)?,
         Value::Hash(fields) => txn.hash(key)?.fill(fields)?,
+        Value::Blob(storage::Kind::Json, text) => txn.set_json(key, text)?,
         Value::Blob(kind, bytes) => txn.set_blob(key, *kind, bytes)?,
         Value::Stream(stream) => stream.restore(txn.stream(key)?)?,
     }

@@ -15,15 +15,22 @@ pub(super) const EARLY_HASH_HEADER: [u8; 8] = 1_u64.to_le_bytes();
 /// Converts a stream of Redis 8.6 or later, or a hash of a Redis 7.4 release candidate, in linear time.
 /// Any other payload, including a damaged one, is returned unchanged.
 pub fn portable(payload: &Bytes) -> Bytes {
-    let is_early =
-        payload.last_chunk::<FOOTER_BYTES>().is_some_and(|it| it[..2] == EARLY_HASH_VERSION);
-    let converted = match payload.first() {
-        Some(&(STREAM_4 | STREAM_5)) => late_stream(payload),
-        Some(&EARLY_HASH_METADATA) if is_early => early_hash(payload, HASH_METADATA),
-        Some(&EARLY_HASH_LISTPACK) if is_early => early_hash(payload, HASH_LISTPACK_EX),
+    conversion(payload).and_then(|convert| convert(payload)).unwrap_or_else(|| payload.clone())
+}
+
+/// Whether [`portable`] reads and copies the payload.
+pub fn needs_conversion(payload: &[u8]) -> bool {
+    conversion(payload).is_some()
+}
+
+fn conversion(payload: &[u8]) -> Option<fn(&Bytes) -> Option<Bytes>> {
+    let is_early = payload.last_chunk::<FOOTER_BYTES>()?[..2] == EARLY_HASH_VERSION;
+    match payload[0] {
+        STREAM_4 | STREAM_5 => Some(late_stream),
+        EARLY_HASH_METADATA if is_early => Some(|it| early_hash(it, HASH_METADATA)),
+        EARLY_HASH_LISTPACK if is_early => Some(|it| early_hash(it, HASH_LISTPACK_EX)),
         _ => None,
-    };
-    converted.unwrap_or_else(|| payload.clone())
+    }
 }
 
 fn late_stream(payload: &Bytes) -> Option<Bytes> {

@@ -34,7 +34,7 @@ mod value;
 mod ziplist;
 mod zipmap;
 
-pub use convert::portable;
+pub use convert::{needs_conversion, portable};
 use input::{Input, array, byte, take};
 pub use libraries::{dump_libraries, restore_libraries};
 pub(super) use output::Output;

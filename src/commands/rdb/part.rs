@@ -3,7 +3,7 @@
 use std::fmt;
 
 use bytes::Bytes;
-use storage::{Millis, Steps, StreamFacts, StreamId};
+use storage::{Millis, Quota, Steps, StreamFacts, StreamId};
 
 use super::{Field, HASH_2, LIST, MODULE, Output, SET, SORTED_SET, STRING, Value, decode, module};
 use crate::json;
@@ -13,8 +13,8 @@ use crate::modules::Dumped;
 pub const PART_WEIGHT: usize = 256 << 10;
 /// What an element weighs beside its bytes.
 pub const ELEMENT_WEIGHT: usize = 128;
-/// What it may cost to decode one: the default of what a request may.
-const STEPS_MAX: u64 = 1_000_000_000;
+/// What it may cost to decode one: the highest default limits of a request.
+const QUOTA: Quota = Quota { steps: 60_000_000_000, memory: 2 << 30, disk: u64::MAX };
 
 /// A key, wherever it comes from.
 #[derive(Debug, Clone, PartialEq)]
@@ -88,8 +88,8 @@ pub enum Part {
 }
 
 pub(super) fn steps() -> Steps {
-    let steps = Steps::default();
-    steps.grant(STEPS_MAX);
+    let steps = Steps::at_level(crate::COMPATIBILITY_LEVEL);
+    steps.grant_quota(QUOTA);
     steps
 }
 

@@ -70,7 +70,12 @@ impl Read for Lcs {
     fn read(&self, view: &View<'_>) -> Result<Reply> {
         let (a, b) = (text(view, &self.keys[0])?, text(view, &self.keys[1])?);
         let options = self.options.clone()?;
-        view.steps().spend(CELL_STEPS * a.len() as u64 * b.len() as u64)?;
+        if view.steps().is_calibrated() {
+            Table::check_size(&a, &b)?;
+        }
+        let cells = a.len() as u64 * b.len() as u64;
+        view.steps().spend(CELL_STEPS * cells)?;
+        view.steps().reserve(cells / 8)?;
         let table = Table::fill(&a, &b)?;
         Ok(match options.wants {
             Wants::Length => Reply::count(table.length()),
@@ -132,11 +137,16 @@ impl Match {
 
 impl<'a> Table<'a> {
     /// Refuses what Redis refuses: a table whose lengths would not fit into a string.
-    fn fill(a: &'a [u8], b: &'a [u8]) -> Result<Self, ReplyError> {
+    fn check_size(a: &[u8], b: &[u8]) -> Result<(), ReplyError> {
         let cells = (a.len() + 1).checked_mul(b.len() + 1).ok_or(ReplyError::LcsTooLarge)?;
         if cells as u64 > STRING_BYTES_MAX / 4 {
             return Err(ReplyError::LcsTooLarge);
         }
+        Ok(())
+    }
+
+    fn fill(a: &'a [u8], b: &'a [u8]) -> Result<Self, ReplyError> {
+        Self::check_size(a, b)?;
         let turns = vec![0; (a.len() * b.len()).div_ceil(64)];
         let mut table = Self { a, b, length: 0, turns };
         // A row for each byte of the longer value, so that it is short.

@@ -42,8 +42,23 @@ pub struct Node<'n> {
     pub log_time: Millis,
     /// Of a string in a copy.
     pub string_bytes_max: u64,
-    /// Of a command or a transaction.
-    pub unit_bytes_max: usize,
+    /// The node's current limits.
+    pub limits: &'n (dyn Fn() -> Limits + Sync),
+}
+
+/// What decides whether a request is too large. One that is, is tried again only after these have changed.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Limits {
+    /// The feature level.
+    pub level: u32,
+    /// `limits.request_steps_max`.
+    pub steps: u64,
+    /// `limits.request_memory_max`.
+    pub memory: u64,
+    /// `limits.request_disk_reads_max`.
+    pub disk_reads: u64,
+    /// The size of a command or a transaction.
+    pub unit_bytes: usize,
 }
 
 /// Replicates from `progress` on, and returns why that ended. Transient errors are recorded and retried.

@@ -10,13 +10,15 @@ use resp::{Reply, ReplyError, Request};
 use super::{Node, unwanted};
 use crate::{Progress, Stream, invalid};
 use talus_commands::follow::{Follow, OUTDATED};
+use talus_commands::limits;
 
 /// The delay before a step is proposed again.
-const PAUSE: Duration = Duration::from_millis(200);
+pub const PAUSE: Duration = Duration::from_millis(200);
 /// Error codes of a cluster that is busy or has no leader.
 const PASSING: [&str; 3] = ["BUSY", "CLUSTERDOWN", "UNCERTAIN"];
 /// Error codes that last until an operator acts.
 const LASTING: [&str; 3] = ["OOM", "MISCONF", "NOREPLICAS"];
+const TOO_LARGE: &str = "ERR the request is too large for the log";
 const PROBLEM_CHARS_MAX: usize = 500;
 
 pub struct Session<'s> {
@@ -50,6 +52,7 @@ impl<'s> Session<'s> {
     }
 
     /// Applies requests together with a change to their stream's state, and waits as long as that can still succeed.
+    /// Fails with `QuotaExceeded` if they exceed a limit.
     pub fn step(
         &self,
         index: usize,
@@ -61,6 +64,9 @@ impl<'s> Session<'s> {
             change(stream);
         };
         while let Some(error) = self.commit(index, requests, advance)? {
+            if limits::is_exceeded(&error) || error.to_string().starts_with(TOO_LARGE) {
+                return Err(io::Error::new(ErrorKind::QuotaExceeded, error.to_string()));
+            }
             if !LASTING.contains(&error.code().as_str()) {
                 return Err(invalid(error));
             }

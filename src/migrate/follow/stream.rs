@@ -8,11 +8,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use resp::Request;
 
-use super::delete_all;
 use super::link::{self, Answer, End, Link};
 use super::masters::Masters;
 use super::scope::{Action, Scope};
-use super::session::Session;
+use super::session::{PAUSE, Session};
+use super::{Limits, delete_all, unwanted};
 use crate::commands::{Commands, Unit, unknown};
 use crate::requests::{self, BATCH_WEIGHT, InPlace};
 use crate::{Endpoint, Stream, about, import, invalid};
@@ -25,7 +25,8 @@ pub fn replicate(session: &Session<'_>, masters: &Masters<'_>, scope: &Scope<'_>
     while session.is_running() {
         let Err(error) = masters.locate(scope.index).and_then(|server| {
             let is_wanted = || session.is_running() && !masters.is_replaced(scope.index, &server);
-            let mut follower = Follower { session, scope, units: Vec::new(), weight: 0 };
+            let mut follower =
+                Follower { session, scope, input: None, units: Vec::new(), weight: 0 };
             follower.run(&server, &is_wanted).map_err(|error| match scope.slots {
                 Some(slots) => about(format!("master {server} of slots {slots}"))(error),
                 None => error,
@@ -41,6 +42,8 @@ pub fn replicate(session: &Session<'_>, masters: &Masters<'_>, scope: &Scope<'_>
 struct Follower<'f> {
     session: &'f Session<'f>,
     scope: &'f Scope<'f>,
+    /// The link, once the master sends commands.
+    input: Option<BufReader<Link<'f>>>,
     /// What waits for the next step.
     units: Vec<Waiting>,
     weight: usize,
@@ -56,8 +59,12 @@ struct Waiting {
     reach: Option<(u64, u32)>,
 }
 
-impl Follower<'_> {
-    fn run(&mut self, server: &Endpoint, is_wanted: &dyn Fn() -> bool) -> io::Result<Infallible> {
+impl<'f> Follower<'f> {
+    fn run(
+        &mut self,
+        server: &Endpoint,
+        is_wanted: &'f dyn Fn() -> bool,
+    ) -> io::Result<Infallible> {
         let node = self.session.node;
         let store = (node.store)()?;
         let databases =
@@ -73,8 +80,10 @@ impl Follower<'_> {
             }
         }
         let Stream { mut offset, db, .. } = self.committed();
-        let mut commands = Commands::new(offset, db, node.unit_bytes_max).with_databases(databases);
-        loop {
+        let limits = (node.limits)();
+        let mut commands = Commands::new(offset, db, limits.unit_bytes).with_databases(databases);
+        self.input = Some(input);
+        while let Some(input) = &mut self.input {
             input.get_mut().acknowledge(offset)?;
             let bytes = input.fill_buf()?;
             let count = bytes.len();
@@ -82,8 +91,18 @@ impl Follower<'_> {
             input.consume(count);
             let taken = self.take_units(&mut commands);
             // What has come before a fault counts.
-            offset = self.flush().and(taken)?.unwrap_or(offset);
+            self.flush()?;
+            if commands.is_oversized() {
+                let why = format!(
+                    "a command or transaction exceeds {} bytes; see proto-max-bulk-len and raft.entry_bytes_max",
+                    limits.unit_bytes
+                );
+                self.pause(limits, &why)?;
+                return Err(io::Error::other("reconnecting after a change of limits"));
+            }
+            offset = taken?.unwrap_or(offset);
         }
+        Err(unwanted())
     }
 
     /// Returns the offset after the last complete unit, if there was one.
@@ -207,27 +226,63 @@ impl Follower<'_> {
     /// If they fail together they are halved: they may be too much work at once, or else that finds the one that fails.
     fn apply(&mut self, units: &[Waiting]) -> io::Result<()> {
         let requests = Vec::from_iter(units.iter().flat_map(|unit| unit.requests.clone()));
-        let applied = self.step(&requests, |next| {
+        let advance = |next: &mut Stream| {
             for unit in units {
                 next.keys += unit.keys;
                 (next.offset, next.db) = unit.reach.unwrap_or((next.offset, next.db));
                 unit.left_out.iter().for_each(|what| next.left_out.note(what));
             }
-        });
-        match applied {
-            Err(error) if error.kind() == ErrorKind::InvalidData && units.len() > 1 => {
+        };
+        if units.len() == 1 {
+            return self.step(&requests, advance);
+        }
+        match self.session.step(self.scope.index, &requests, advance) {
+            Err(error)
+                if matches!(error.kind(), ErrorKind::InvalidData | ErrorKind::QuotaExceeded) =>
+            {
                 units.chunks(units.len().div_ceil(2)).try_for_each(|half| self.apply(half))
             }
             done => done,
         }
     }
 
-    fn set_history(&self, replication_id: Option<String>) -> io::Result<()> {
+    fn set_history(&mut self, replication_id: Option<String>) -> io::Result<()> {
         self.step(&[], |stream| stream.replication_id.clone_from(&replication_id))
     }
 
-    fn step(&self, requests: &[(u32, Request)], change: impl Fn(&mut Stream)) -> io::Result<()> {
-        self.session.step(self.scope.index, requests, change)
+    /// Applies requests that cannot be divided, and pauses while they exceed a limit.
+    fn step(
+        &mut self,
+        requests: &[(u32, Request)],
+        change: impl Fn(&mut Stream),
+    ) -> io::Result<()> {
+        loop {
+            let limits = (self.session.node.limits)();
+            match self.session.step(self.scope.index, requests, &change) {
+                Err(error) if error.kind() == ErrorKind::QuotaExceeded => {
+                    self.pause(limits, &error.to_string())?
+                }
+                done => return done,
+            }
+        }
+    }
+
+    /// Waits until the limits change. The link stays open, so that the master buffers the commands that follow.
+    fn pause(&mut self, limits: Limits, why: &str) -> io::Result<()> {
+        let problem = format!("paused until the limit is raised on the leader: {why}");
+        while (self.session.node.limits)() == limits {
+            if !self.session.is_running() {
+                return Err(unwanted());
+            }
+            self.session.report(self.scope.index, io::Error::other(problem.clone()));
+            let offset = self.committed().offset;
+            if let Some(input) = &mut self.input {
+                // A broken link is noticed after the pause. Reconnecting now would only repeat the request.
+                let _ = input.get_mut().acknowledge(offset);
+            }
+            std::thread::sleep(PAUSE);
+        }
+        Ok(())
     }
 
     fn committed(&self) -> Stream {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use talus_replication::router::RequestLimits;
 use talus_server::Server;
 
 /// Follows the size of the data for as long as the node runs.
@@ -15,10 +16,12 @@ pub(crate) async fn run(server: Arc<Server>) {
 }
 
 fn set(server: &Server) {
-    let (shards, config) = (server.shards.load(), server.config.now());
+    let shards = server.shards.load();
     let files = shards.stats().file_bytes;
     let on_disk = files.saturating_sub(server.config.data_bytes()) as f64 / files.max(1) as f64;
-    let of_disk_read = config.limits.request_steps_max / config.limits.request_disk_reads_max;
-    let steps = (on_disk * of_disk_read as f64) as u64;
-    shards.replicas().iter().for_each(|replica| replica.packer.set_row_steps(steps));
+    let steps = RequestLimits::of(&server.config).row_steps(on_disk);
+    shards.replicas().iter().for_each(|replica| {
+        replica.packer.set_row_steps(steps);
+        replica.packer.set_fraction_on_disk(on_disk);
+    });
 }

@@ -1,23 +1,27 @@
-//! How much work the requests of one log entry may be.
+//! The limits of the requests in one log entry, and of the entry as a whole.
 //!
-//! Entries are applied one after another, so what one request costs everybody waits for. The entry
-//! says how many steps a request may take ([`storage::Steps`]); one that takes more fails as a whole.
-//! An entry carries the requests of many clients, and many of them may be dear: together they may take
-//! as much as two. After that, the rest of the entry may take a small part of the budget each, and after as
-//! much again no more than any ordinary command takes; those that need more are told to try again.
+//! From feature level 5, every request gets the full limits that the entry carries. The entry itself is bounded by
+//! ending early: once it has used enough, its remaining items are left for their proposers to send again.
+
+mod combined;
 
 use std::time::{Duration, Instant};
 
-use proto::log::v1::Entry;
+use proto::log::v1::{Entry, Item};
 use resp::ReplyError;
-use storage::Steps;
+use storage::{Quota, Resource, Steps};
 
-/// How many requests that use up their budget one entry may carry.
-const DEAR_REQUESTS: u64 = 2;
-/// After those, a request may take one part of so many of the budget.
-const REST: u64 = 1000;
-/// So much any request may take, whatever others have taken.
-const ORDINARY: u64 = 100_000;
+use combined::Combined;
+
+/// An entry ends after this much work, this many priced rows, or this fraction of a request's memory.
+const ENTRY_STEPS: u64 = 1_000_000_000;
+const ENTRY_ROWS: u64 = 20_000;
+const ENTRY_MEMORY_SHARE: u64 = 4;
+/// Entries are committed after this much work or this fraction of a request's memory.
+const COMMIT_STEPS: f64 = 50e6;
+const COMMIT_MEMORY_SHARE: f64 = 16.0;
+/// A request may use this multiple of its arguments on top of the memory limit, which is enough to store them.
+const ARGUMENT_COPIES: u64 = 2;
 
 /// Where others wait, a request is ended after so many steps, which are half a millisecond at most. What was done
 /// until then is done again elsewhere.
@@ -25,100 +29,91 @@ const MOMENT_STEPS: u64 = 500_000;
 /// Most requests take less time than their steps say, so between them the clock tells how long it has been.
 const MOMENT: Duration = Duration::from_micros(500);
 
-/// The budget of an entry, and what it has spent.
-#[derive(Debug, Clone, Copy)]
-pub struct Budget {
-    /// What one request may take; without it, any amount.
-    request: Option<u64>,
-    row_price: u64,
-    spent: u64,
-    hurry: Hurry,
-}
-
 /// Since when others wait, if they do. Then work that takes longer than a moment is cut short.
 pub type Hurry = Option<Instant>;
 
+/// The limits of an entry, and what it has used.
+#[derive(Debug)]
+pub struct Budget {
+    rules: Rules,
+    hurry: Hurry,
+}
+
+#[derive(Debug)]
+enum Rules {
+    Combined(Combined),
+    Separate { quota: Quota, used: Quota },
+}
+
 impl Budget {
-    /// What an entry says; without a word, any amount.
-    pub fn of(entry: &Entry, hurry: Hurry) -> Self {
-        let request = Some(entry.steps_max).filter(|steps| *steps > 0);
-        Self { request, row_price: entry.row_steps, spent: 0, hurry }
+    /// The limits that an entry carries for the feature level of `steps`.
+    pub fn of(entry: &Entry, steps: &Steps, hurry: Hurry) -> Self {
+        let rules = if steps.is_calibrated() && entry.work_max > 0 {
+            let quota =
+                Quota { steps: entry.work_max, memory: entry.memory_max, disk: entry.rows_max };
+            Rules::Separate { quota, used: Quota { steps: 0, memory: 0, disk: 0 } }
+        } else {
+            Rules::Combined(Combined::of(entry))
+        };
+        Self { rules, hurry }
     }
 
-    /// Lets the next request begin.
-    pub fn begin(&self, steps: &Steps) {
-        steps.grant(self.grant());
-        steps.set_row_price(self.row_price);
+    /// Begins a request.
+    pub fn begin(&self, steps: &Steps, item: &Item) {
+        match &self.rules {
+            Rules::Combined(budget) => budget.begin(steps),
+            Rules::Separate { quota, .. } => {
+                let arguments = item.requests.iter().flat_map(|request| &request.args);
+                let extra = ARGUMENT_COPIES * arguments.map(|it| it.len() as u64).sum::<u64>();
+                steps.grant_quota(Quota { memory: quota.memory.saturating_add(extra), ..*quota });
+                steps.set_row_price((quota.disk > 0).into());
+            }
+        }
         if let Some(since) = self.hurry {
             steps.allow(if since.elapsed() < MOMENT { MOMENT_STEPS } else { 0 });
         }
     }
 
-    /// Charges the request that has ended. What the keyspace does for itself has no budget.
+    /// Charges the request that has ended. The keyspace's own work is unlimited.
     pub fn end(&mut self, steps: &Steps) {
-        if self.request.is_some() {
-            self.spent += self.grant().saturating_sub(steps.budget());
+        match &mut self.rules {
+            Rules::Combined(budget) => budget.end(steps),
+            Rules::Separate { quota, used } => {
+                used.steps += quota.steps.saturating_sub(steps.budget());
+                used.disk += quota.disk.saturating_sub(steps.disk_left());
+                used.memory = used.memory.saturating_add(steps.memory_used());
+            }
         }
-        steps.grant(u64::MAX);
+        steps.grant_quota(Quota::UNLIMITED);
     }
 
-    /// What part of it was spent, where 1 is as much as one request may take. It is also a measure of the
-    /// memory that is held for the entry.
+    /// Whether the remaining items must wait for another entry. Never true before the first request.
+    pub fn is_used_up(&self) -> bool {
+        let Rules::Separate { quota, used } = &self.rules else { return false };
+        used.steps >= quota.steps.min(ENTRY_STEPS)
+            || used.disk > quota.disk.min(ENTRY_ROWS)
+            || used.memory > quota.memory / ENTRY_MEMORY_SHARE
+    }
+
+    /// What the entry has used, where 1 is enough for a commit.
     pub fn spent(&self) -> f64 {
-        self.request.map_or(0.0, |request| self.spent as f64 / request as f64)
-    }
-
-    /// What a request hears that took more than it might.
-    pub fn refusal(&self) -> ReplyError {
-        let request = self.request.unwrap_or(u64::MAX);
-        if self.grant() < request {
-            return ReplyError::CrowdedOut;
+        match &self.rules {
+            Rules::Combined(budget) => budget.spent(),
+            Rules::Separate { quota, used } => {
+                let memory = COMMIT_MEMORY_SHARE * used.memory as f64 / quota.memory as f64;
+                memory.max(used.steps as f64 / COMMIT_STEPS)
+            }
         }
-        let rows = if self.row_price > 0 { " and limits.request_disk_reads_max" } else { "" };
-        ReplyError::Raw(format!(
-            "ERR the request takes more than {request} steps of work, and was not carried out; see \
-             limits.request_steps_max{rows}"
-        ))
     }
 
-    fn grant(&self) -> u64 {
-        let Some(request) = self.request else { return u64::MAX };
-        let left = request.saturating_mul(DEAR_REQUESTS).saturating_sub(self.spent);
-        let is_ample = self.spent < request.saturating_mul(DEAR_REQUESTS + 1);
-        let least = if is_ample { request / REST } else { 0 };
-        request.min(left.max(least).max(ORDINARY))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Runs a request of so many steps; whether it was within its budget.
-    fn run(budget: &mut Budget, cost: u64) -> bool {
-        let steps = Steps::default();
-        budget.begin(&steps);
-        let fits = steps.spend(cost).is_ok();
-        budget.end(&steps);
-        fits
-    }
-
-    #[test]
-    fn dear_requests_leave_enough_for_ordinary_ones() {
-        const REQUEST: u64 = 1_000_000_000;
-        let mut budget = Budget::of(&Entry { steps_max: REQUEST, ..Entry::default() }, None);
-        assert!(!run(&mut budget, REQUEST + 1) && run(&mut budget, REQUEST));
-        assert!(!run(&mut budget, REQUEST / REST + 1), "two have used everything up");
-        assert!(budget.refusal().to_string().starts_with("BUSY"));
-        assert!((0..900).all(|_| run(&mut budget, REQUEST / REST)));
-        assert!((0..5000).all(|_| run(&mut budget, ORDINARY)));
-        assert!(!run(&mut budget, ORDINARY + 1), "many small ones have used the rest up");
-        assert!(budget.spent() > 3.0);
-    }
-
-    #[test]
-    fn an_entry_that_says_nothing_limits_nothing() {
-        let mut budget = Budget::of(&Entry::default(), None);
-        assert!((0..10).all(|_| run(&mut budget, u64::MAX / 4)));
+    /// The error for a request that has exceeded a limit.
+    pub fn refusal(&self, steps: &Steps) -> ReplyError {
+        match &self.rules {
+            Rules::Combined(budget) => budget.refusal(),
+            Rules::Separate { quota, .. } => {
+                let resource = steps.exceeded().unwrap_or(Resource::Work);
+                talus_commands::limits::exceeded(resource, *quota, ", and was not carried out")
+            }
+        }
     }
 }

@@ -20,6 +20,7 @@ pub mod flushes;
 pub mod format1;
 pub mod founding;
 mod home;
+mod items;
 pub mod level;
 mod observer;
 pub mod placement;
@@ -28,6 +29,7 @@ pub mod shard;
 pub mod split;
 #[cfg(test)]
 mod tests;
+pub(crate) mod uploads;
 pub mod users;
 
 use std::cell::RefCell;
@@ -39,20 +41,22 @@ use std::time::Instant;
 use arc_swap::ArcSwap;
 use bytes::{Bytes, BytesMut};
 use proto::log::EntryDecoder;
-use proto::log::v1::{Batch, Entry, Item, Origin, Request, Watch};
-use raft::{Committed, Mutant, NodeId, Records, StateMachine};
+use proto::log::v1::{Batch, Entry, Item, Origin};
+use raft::{Committed, NodeId, Records, StateMachine};
 use resp::{Protocol, Reply, ReplyError};
-use storage::{PREFETCHED_MAX, Restrictions, Store, Txn, View};
+use storage::{PREFETCHED_MAX, Restrictions, Store, Txn};
 
 use budget::{Budget, Hurry};
 pub use home::Home;
+use items::apply_item;
+pub use items::{read_item, watches_hold};
 pub use observer::{Attempt, Observer};
 pub use sessions::last_incarnation;
 use sessions::{Admission, Sessions};
 use talus_base::identity::Roster;
 use talus_commands::acl::{Caller, Users};
 use talus_commands::effects::Recorder;
-use talus_commands::{SESSIONS_LEVEL, attempt, follow, restrictions};
+use talus_commands::{SESSIONS_LEVEL, follow};
 
 /// So many changes are worth a commit of their own: their clients are answered, and ask again, while the next
 /// entries are applied.
@@ -66,7 +70,7 @@ thread_local! {
 /// What became of one batch of an entry.
 #[derive(Debug, Clone, PartialEq)]
 pub enum BatchOutcome {
-    /// One reply per item.
+    /// One reply per item. If there are fewer, the entry ended early and the other items were not applied.
     Applied(Vec<Reply>),
     /// A retry: the replies of the first time, in the encoding of [`Protocol::Node`].
     Repeated(Bytes),
@@ -187,6 +191,9 @@ impl Keyspace {
                     spent += part;
                 }
                 Err(_) if txn.steps().is_cut_short() => return Ok(None),
+                Err(slow) if hurry.is_some() && slow.kind() == io::ErrorKind::WouldBlock => {
+                    return Ok(None);
+                }
                 Err(fault) => return Err(fault),
             }
             let is_enough = spent >= 1.0 || txn.touched().changes().len() >= ENOUGH_CHANGES;
@@ -219,6 +226,9 @@ impl Keyspace {
         if format1::proposed(txn, &decoded) {
             return Ok((format1::apply(txn, &mut self.sessions, entry.index, &decoded)?, 1.0));
         }
+        if hurry.is_some() && uploads::any_in(&decoded) {
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
         level::rise(txn, decoded.level)?;
         txn.set_entry(entry.index, broken::log_time(&decoded), decoded.seed);
         let Entry { lacks_replicas, is_full, lacks_room, .. } = decoded;
@@ -230,7 +240,7 @@ impl Keyspace {
         if hurry.is_none() {
             read_ahead(txn, &decoded);
         }
-        let mut budget = Budget::of(&decoded, hurry);
+        let mut budget = Budget::of(&decoded, txn.steps(), hurry);
         let mut items_before = 0;
         let mut outcome = Vec::with_capacity(decoded.batches.len());
         for batch in &decoded.batches {
@@ -255,6 +265,7 @@ impl Keyspace {
             return self.apply_items(txn, batch, budget, items_before).map(BatchOutcome::Applied);
         };
         match self.sessions.admit(txn, origin)? {
+            Admission::Fresh if origin.after == 0 => uploads::discard_abandoned(txn, origin)?,
             Admission::Fresh => {}
             Admission::Repeated(_) | Admission::Forgotten if broken::applies_again(txn) => {}
             Admission::Repeated(replies) => return Ok(BatchOutcome::Repeated(replies)),
@@ -262,6 +273,9 @@ impl Keyspace {
             Admission::Gap => return Ok(BatchOutcome::Gap),
         }
         let replies = self.apply_items(txn, batch, budget, items_before)?;
+        if replies.len() < batch.items.len() {
+            self.sessions.mark_partial(origin);
+        }
         self.sessions.remember(txn, origin, &replies);
         Ok(BatchOutcome::Applied(replies))
     }
@@ -276,9 +290,21 @@ impl Keyspace {
         let mut replies = Vec::with_capacity(batch.items.len());
         let (mut user, is_split) = (None, txn.is_split());
         for (number, item) in batch.items.iter().enumerate() {
+            if budget.is_used_up() {
+                break;
+            }
             if number % PREFETCHED_MAX == 0 {
                 prefetch(txn, &batch.items[number..]);
             }
+            let step = uploads::apply(txn, batch, item)?;
+            let item = match step {
+                None => item,
+                Some(uploads::Applied::Item(ref whole)) => whole,
+                Some(uploads::Applied::Reply(reply)) => {
+                    replies.push(reply);
+                    continue;
+                }
+            };
             let may_stray = is_split && !placement::is_plainly_in(txn.slots(), item);
             if may_stray && let Err(beyond) = placement::check_address(txn.slots().end, item) {
                 replies.push(Reply::Error(beyond));
@@ -380,138 +406,10 @@ fn prefetch(txn: &Txn<'_>, items: &[Item]) {
 pub fn encode_replies(replies: &[Reply]) -> Bytes {
     let mut out = BytesMut::with_capacity(replies.len() * 8);
     for reply in replies {
-        resp::encode(reply, Protocol::Node, &mut out);
+        let encode = || resp::encode(reply, Protocol::Node, &mut out);
+        proto::codec::without_stalling(reply.held_bytes(), encode);
     }
     out.freeze()
-}
-
-/// An item `may_stray` if it is yet to be seen whether all that it names is in this shard.
-fn apply_item(
-    txn: &mut Txn<'_>,
-    item: &Item,
-    may_stray: bool,
-    users: &mut Arc<Users>,
-    budget: &mut Budget,
-) -> Result<Reply, storage::Error> {
-    budget.begin(txn.steps());
-    let done = attempt(txn, |txn| {
-        if may_stray {
-            placement::check_whole(txn.slots(), item)?;
-        }
-        let done = carry_out(txn, item, users);
-        let is_cross = txn.steps().met_foreign() && !txn.steps().is_cut_short();
-        if is_cross { Err(ReplyError::CrossSlot.into()) } else { done }
-    });
-    let reply = match done {
-        Ok(reply) => reply,
-        Err(talus_commands::Error::Reply(error)) => Reply::Error(error),
-        // It begins again where it may take its time.
-        Err(talus_commands::Error::TooMuch) if txn.steps().is_cut_short() => {
-            return Err(storage::Error::TooMuch);
-        }
-        Err(talus_commands::Error::TooMuch) => Reply::Error(budget.refusal()),
-        Err(talus_commands::Error::Fault(fault)) => return Err(fault),
-    };
-    budget.end(txn.steps());
-    Ok(reply)
-}
-
-fn carry_out(
-    txn: &mut Txn<'_>,
-    item: &Item,
-    users: &mut Arc<Users>,
-) -> talus_commands::Result<Reply> {
-    if let Some(change) = users::change_in(item) {
-        *users = Arc::new(users::change(txn, users, change)?);
-        Ok(Reply::OK)
-    } else if let Some(args) = shard::request_in(item) {
-        shard::apply(txn, args)
-    } else if item.transaction {
-        exec(txn, item)
-    } else {
-        apply_one(txn, item)
-    }
-}
-
-fn admit(txn: &Txn<'_>, item: &Item) -> Result<(), ReplyError> {
-    restrictions::admit_all(txn, item.requests.iter().map(|request| &request.args[..]))
-}
-
-fn apply_one(txn: &mut Txn<'_>, item: &Item) -> talus_commands::Result<Reply> {
-    admit(txn, item)?;
-    txn.select(item.db);
-    let request = item.requests.first();
-    request.map_or(Ok(Reply::OK), |request| talus_commands::run(txn, &request.args))
-}
-
-fn exec(txn: &mut Txn<'_>, item: &Item) -> talus_commands::Result<Reply> {
-    admit(txn, item).map_err(|why| ReplyError::ExecAbortBecause(why.to_string()))?;
-    if !watches_hold(&mut txn.view(), &item.watches)? {
-        return Ok(Reply::NullArray);
-    }
-    txn.select(item.db);
-    answer_all(item, |request| attempt(txn, |txn| talus_commands::run(txn, request)))
-}
-
-/// Answers an item that changes nothing, outside of the log. `seed` is the caller's chance.
-///
-/// # Errors
-/// Its own, a fault, or that it is more work than the view may be.
-pub fn read_item(view: &mut View<'_>, item: &Item, seed: u64) -> talus_commands::Result<Reply> {
-    placement::check(view, item)?;
-    view.select(item.db);
-    let reply = match item.requests.first().filter(|_| !item.transaction) {
-        Some(Request { args }) => {
-            talus_commands::resolve_at(u32::MAX, args)?.answer(view, args, seed)?
-        }
-        None => read_transaction(view, item, seed)?,
-    };
-    Ok(placement::answer_part(view, item, reply))
-}
-
-fn read_transaction(view: &mut View<'_>, item: &Item, seed: u64) -> talus_commands::Result<Reply> {
-    if !watches_hold(view, &item.watches)? {
-        return Ok(Reply::NullArray);
-    }
-    view.select(item.db);
-    let mut seed = seed;
-    answer_all(item, |request| {
-        seed = seed.wrapping_add(1);
-        talus_commands::read_in_transaction(view, request, seed)
-    })
-}
-
-/// Answers the requests of a transaction one after the other. An error is an answer like any other: it
-/// does not undo those before it.
-fn answer_all(
-    item: &Item,
-    mut answer: impl FnMut(&[Bytes]) -> talus_commands::Result<Reply>,
-) -> talus_commands::Result<Reply> {
-    let mut replies = Vec::with_capacity(item.requests.len());
-    for request in &item.requests {
-        replies.push(match answer(&request.args) {
-            Err(talus_commands::Error::Reply(error)) => Reply::Error(error),
-            reply => reply?,
-        });
-    }
-    Ok(Reply::Array(replies))
-}
-
-/// Whether no watched key has changed since.
-///
-/// # Errors
-/// A fault, or that it is more work than the view may be.
-pub fn watches_hold(view: &mut View<'_>, watches: &[Watch]) -> Result<bool, storage::Error> {
-    if Mutant::WatchIgnored.is_on() {
-        return Ok(true);
-    }
-    for watch in watches {
-        view.select(watch.db);
-        if view.version(&watch.key)? != watch.version {
-            return Ok(false);
-        }
-    }
-    Ok(true)
 }
 
 impl StateMachine for Keyspace {

@@ -8,6 +8,7 @@
 //! Invariants
 //! * `applied` grows only, within an incarnation; incarnations of a node grow only.
 //! * Answers are kept for the batches `kept_from ..= applied`, at most [`ANSWERS_MAX`] of them.
+//! * A batch that was applied in part blocks later ones until its proposer acknowledges it and resends the rest.
 //! * All of it is replicated state: same log, same sessions.
 
 use std::collections::BTreeMap;
@@ -48,6 +49,8 @@ struct Session {
     incarnation: u64,
     applied: u64,
     kept_from: u64,
+    /// Only the first items of batch `applied` were applied. Never below feature level 5.
+    is_partial: bool,
 }
 
 /// The sessions of all nodes; a copy in memory of what the store holds.
@@ -93,7 +96,8 @@ impl Sessions {
         if origin.sequence <= session.applied {
             return answer_of(txn, origin);
         }
-        if origin.after > session.applied {
+        let would_overtake = session.is_partial && origin.acknowledged < session.applied;
+        if origin.after > session.applied || would_overtake {
             return Ok(Admission::Gap);
         }
         if begins {
@@ -101,8 +105,13 @@ impl Sessions {
             ended.forget(txn, origin.node, known.applied);
         }
         session.forget(txn, origin.node, origin.acknowledged);
-        self.by_node.insert(origin.node, session);
+        self.by_node.insert(origin.node, Session { is_partial: false, ..session });
         Ok(Admission::Fresh)
+    }
+
+    /// Notes that the batch to be remembered next has items that were not applied.
+    pub fn mark_partial(&mut self, origin: &Origin) {
+        self.by_node.entry(origin.node).or_default().is_partial = true;
     }
 
     /// Records that a batch was applied, with its answers.
@@ -170,7 +179,7 @@ fn answer_of(txn: &mut Txn<'_>, origin: &Origin) -> io::Result<Admission> {
 
 impl Session {
     fn new(incarnation: u64) -> Self {
-        Self { incarnation, applied: 0, kept_from: 1 }
+        Self { incarnation, applied: 0, kept_from: 1, is_partial: false }
     }
 
     /// Drops the answers up to `through`.
@@ -182,9 +191,9 @@ impl Session {
         self.kept_from = self.kept_from.max(end.saturating_add(1));
     }
 
-    /// `version 1, incarnation, applied, kept_from`, integers little-endian.
+    /// `tag, incarnation, applied, kept_from`, integers little-endian. The tag is 1, or 2 after a partial batch.
     fn encode(self) -> [u8; 25] {
-        let mut record = [1; 25];
+        let mut record = [1 + u8::from(self.is_partial); 25];
         for (place, number) in
             record[1..].chunks_exact_mut(8).zip([self.incarnation, self.applied, self.kept_from])
         {
@@ -194,13 +203,16 @@ impl Session {
     }
 
     fn decode(record: &[u8]) -> Option<Self> {
-        let (1, rest) = record.split_first().map(|(v, rest)| (*v, rest))? else { return None };
+        let (tag @ (1 | 2), rest) = record.split_first().map(|(v, rest)| (*v, rest))? else {
+            return None;
+        };
         let mut numbers =
             rest.chunks_exact(8).map(|n| n.try_into().map(u64::from_le_bytes).unwrap_or(0));
         Some(Self {
             incarnation: numbers.next()?,
             applied: numbers.next()?,
             kept_from: numbers.next()?,
+            is_partial: tag == 2,
         })
     }
 }

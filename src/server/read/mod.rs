@@ -41,6 +41,7 @@ use talus_base::config::Consistency;
 use talus_commands::Handler;
 use talus_commands::acl::Caller;
 use talus_replication::keyspace::{self, placement};
+use talus_replication::router::RequestLimits;
 
 /// A look that has taken so many steps of a nanosecond ends with the query in hand.
 const LOOK_STEPS: u64 = 20_000;
@@ -317,19 +318,20 @@ pub async fn item(reader: Reader<'_>, replica: &Replica, item: &Item) -> Result<
         return Ok(reply);
     }
     let Reader { server, consistency, touches } = reader;
-    let (item, steps) = (item.clone(), server.config.now().limits.request_steps_max);
+    let (item, limits) = (item.clone(), RequestLimits::of(&server.config));
     let read = move |view: &mut View<'_>, _: &mut _| {
         view.count_uses(touches && item.user != keyspace::users::SERVER);
+        let quota = limits.for_read(view.steps());
         // These go through all keys, but hold few; or see to that themselves, as KEYS does.
         if !matches!(placement::reach(&item), talus_commands::Reach::All(_)) {
-            view.steps().grant(steps);
+            view.steps().share_quota(quota);
         }
         Ok(match keyspace::read_item(view, &item, rand::random()) {
-            Err(talus_commands::Error::TooMuch) => ReplyError::Raw(format!(
-                "ERR the request takes more than {steps} steps of work, and its reply would have to \
-             be buffered; request less data, or use a node that has the shard"
-            ))
-            .into(),
+            Err(talus_commands::Error::TooMuch) => {
+                let resource = view.steps().exceeded().unwrap_or(storage::Resource::Work);
+                let advice = ", and its reply would have to be buffered; request less data, or use a node that has the shard";
+                talus_commands::limits::exceeded(resource, quota, advice).into()
+            }
             answer => answer.unwrap_or_else(|error| refusal(error).into()),
         })
     };

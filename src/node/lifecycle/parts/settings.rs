@@ -6,7 +6,7 @@ use raft::log::WalOptions;
 use raft::{Consensus, OnStage, Stage};
 
 use talus_base::clock::LogClock;
-use talus_base::config::Config;
+use talus_base::config::{Config, Live};
 use talus_base::telemetry::Metrics;
 use talus_base::telemetry::spikes::Event;
 use talus_replication::keyspace::{Current, Keyspace};
@@ -15,14 +15,14 @@ use talus_replication::threads::Threads;
 
 /// Makes the packer of each replica.
 pub struct Packers {
-    limits: PackerLimits,
+    config: Live,
     telemetry: Arc<Metrics>,
     threads: Threads,
 }
 
 impl Packers {
-    pub(super) fn new(config: &Config, telemetry: Arc<Metrics>, threads: Threads) -> Self {
-        Self { limits: packer_limits(config), telemetry, threads }
+    pub(super) fn new(config: Live, telemetry: Arc<Metrics>, threads: Threads) -> Self {
+        Self { config, telemetry, threads }
     }
 
     pub fn of(&self, consensus: &Consensus<Keyspace>, current: &Current) -> Packer {
@@ -30,10 +30,11 @@ impl Packers {
         Packer::new(
             consensus.clone(),
             Arc::clone(&self.telemetry),
-            self.limits,
+            packer_limits(&self.config.now()),
             self.threads.clone(),
             clock,
         )
+        .with_settings(self.config.clone())
     }
 }
 

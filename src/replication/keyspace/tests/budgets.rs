@@ -9,15 +9,15 @@ use resp::Reply;
 use super::replica::Replica;
 use crate::keyspace::{BatchOutcome, Keyspace};
 
-fn request(line: &str) -> Request {
+pub fn request(line: &str) -> Request {
     Request { args: line.split(' ').map(|word| Bytes::copy_from_slice(word.as_bytes())).collect() }
 }
 
-fn single(line: &str) -> Item {
+pub fn single(line: &str) -> Item {
     Item { requests: vec![request(line)], ..Item::default() }
 }
 
-fn transaction(lines: &[&str]) -> Item {
+pub fn transaction(lines: &[&str]) -> Item {
     let requests = lines.iter().map(|line| request(line)).collect();
     Item { transaction: true, requests, ..Item::default() }
 }

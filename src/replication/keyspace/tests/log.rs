@@ -121,6 +121,14 @@ pub fn log_with_backlog(max: usize) -> impl Strategy<Value = Vec<Draft>> {
     log(max).prop_map(move |rest| [vec![first.clone()], rest].concat())
 }
 
+/// The same at feature level 5, where limits are separate and entries can end early.
+pub fn log_with_limits(max: usize) -> impl Strategy<Value = Vec<Draft>> {
+    log_with_backlog(max).prop_map(|mut drafts| {
+        drafts[0].level = talus_commands::COMPATIBILITY_LEVEL;
+        drafts
+    })
+}
+
 /// A log that is mostly about the sessions.
 pub fn log_of_sessions(max: usize) -> impl Strategy<Value = Vec<Draft>> {
     let requests = ["INCR a", "APPEND d tag;", "SETRANGE c 70000 x", "GET c", "INCR b", "GET b"]
@@ -229,6 +237,7 @@ impl Author {
             let (now_ms, seed, steps_max) = (self.now, draft.seed, draft.steps_max);
             let entry =
                 Entry { now_ms, seed, batches, steps_max, level: draft.level, ..Entry::default() };
+            let entry = Entry { work_max: steps_max, memory_max: 500 << (seed >> 60), ..entry };
             Bytes::from(entry.encode_to_vec())
         });
         Committed { index: self.index, term: 1, command }
