@@ -17,6 +17,8 @@ const HEADER_BYTES: usize = 12;
 /// Code is charged by the length of its source, so it may be only so many times as long. Functions inside
 /// each other repeat the names of their upvalues, up to 200 times.
 const EXPANSION_MAX: usize = 16;
+/// The keywords that add to a list of jumps.
+const JUMPS: [&str; 4] = ["and", "or", "else", "break"];
 
 const _: () = assert!(
     cfg!(all(target_endian = "little", target_pointer_width = "64")),
@@ -33,9 +35,40 @@ pub fn compile_steps(source: &[u8]) -> u64 {
     // No budget pays for the length of a longer one.
     let head = &source[..source.len().min(12 << 20)];
     let count = |word| memchr::memmem::find_iter(head, word).count() as u64;
-    let jumps: u64 = ["and", "or", "else", "break"].into_iter().map(count).sum();
+    let jumps: u64 = JUMPS.into_iter().map(count).sum();
     let bytes = source.len() as u64;
     50_000 + 100 * bytes + bytes.saturating_mul(bytes) / 128 + 2 * jumps * jumps
+}
+
+/// The worst known cost of compiling a source, from feature level 5.
+#[derive(Debug, Clone, Copy)]
+pub struct CompileCost {
+    /// Work.
+    pub steps: u64,
+    /// Memory.
+    pub bytes: u64,
+}
+
+impl CompileCost {
+    /// As [`compile_steps`], but comments, white space and most of a long literal cost only linear time.
+    pub fn of(source: &[u8]) -> Self {
+        let (mut code, mut jumps, mut at) = (0_u64, 0_u64, 0);
+        for piece in folding::pieces(source) {
+            code += match piece {
+                [b'-', b'-', ..] | [b' ' | b'\t' | b'\r' | b'\n'] => 0,
+                _ => piece.len().min(32 + piece.len() / 32) as u64,
+            };
+            jumps += u64::from(JUMPS.iter().any(|word| source[at..].starts_with(word.as_bytes())));
+            at += piece.len();
+        }
+        let len = source.len() as u64;
+        let quadratic =
+            (code.saturating_mul(code) / 128).saturating_add(jumps.saturating_mul(2 * jumps));
+        Self {
+            steps: quadratic.saturating_add(100_000 + 30 * len + 100 * code),
+            bytes: 1024 + 8 * len + 32 * code,
+        }
+    }
 }
 
 /// The bytecode of a source that errors call `name`. It is the same on every replica.

@@ -7,15 +7,22 @@
 use crate::code::{Instruction, op};
 
 /// The source with a `#` behind each of the two operators.
-pub fn add_guards(mut source: &[u8]) -> Vec<u8> {
+pub fn add_guards(source: &[u8]) -> Vec<u8> {
     let mut guarded = Vec::with_capacity(source.len());
-    while !source.is_empty() {
-        let (piece, rest) = source.split_at(piece_bytes(source).unwrap_or(source.len()));
+    for piece in pieces(source) {
         guarded.extend_from_slice(piece);
         guarded.extend(matches!(piece, b"^" | b"%").then_some(b'#'));
-        source = rest;
     }
     guarded
+}
+
+/// Splits a source into strings, comments and single bytes of code.
+pub fn pieces(mut source: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        source.first()?;
+        let len = piece_bytes(source).unwrap_or(source.len());
+        source.split_off(..len)
+    })
 }
 
 /// Makes a move of the last length before each of the two operators.

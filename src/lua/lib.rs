@@ -11,6 +11,7 @@
 //! * Time and memory are charged before they are spent, and no script can catch an [`Abort`].
 //! * Every recursion in Rust has a limit, and dropping a value is none.
 
+mod arena;
 mod code;
 mod folding;
 mod library;
@@ -25,13 +26,15 @@ mod vm;
 use bytes::Bytes;
 use resp::Reply;
 
+#[doc(hidden)]
+pub use code::CompileCost;
 pub use code::{Code, compile, compile_steps};
 pub use redis::{Call, Flags, Registered, call_function, eval, register, sha1_hex};
 pub use vm::MEMORY_BYTES_MAX;
 
 /// All that a script can reach outside of itself.
 pub trait Host {
-    /// Charges steps of about a nanosecond; a byte of memory is one, too.
+    /// Charges steps of about a nanosecond.
     fn spend(&mut self, steps: u64) -> Result<(), Abort>;
 
     /// Carries out a command for `redis.call` or `redis.pcall`. The request is not empty.
@@ -49,6 +52,30 @@ pub trait Host {
 
     /// The seed of `math.random`.
     fn seed(&mut self) -> u64;
+
+    /// Whether the run collects garbage and uses the charges of feature level 5.
+    #[doc(hidden)]
+    fn is_calibrated(&self) -> bool {
+        false
+    }
+
+    /// Replaces the memory that is charged for the run and for the replies that it has received.
+    #[doc(hidden)]
+    fn set_memory(&mut self, _bytes: usize) -> Result<(), Abort> {
+        Ok(())
+    }
+
+    /// The bytes that can still be charged, if the host limits them.
+    #[doc(hidden)]
+    fn memory_left(&self) -> Option<usize> {
+        None
+    }
+
+    /// Lets a test start collections early.
+    #[cfg(test)]
+    fn stress_threshold(&self, _live: usize) -> usize {
+        usize::MAX
+    }
 }
 
 /// Why a script was ended from outside. Nothing that it did may stay.
@@ -56,6 +83,6 @@ pub trait Host {
 pub enum Abort {
     /// The host said so, and knows why.
     Host,
-    /// It needs more than [`MEMORY_BYTES_MAX`].
+    /// It needs more than [`MEMORY_BYTES_MAX`], and the host has no limit of its own.
     Memory,
 }

@@ -9,12 +9,19 @@ use std::hash::{Hash, Hasher};
 
 use indexmap::{Equivalent, IndexMap};
 
+use crate::arena::{Handle, Object};
 use crate::value::{TableId, Value};
 
 /// What a table is charged in bytes, and each place of its array and its map, with the room to grow.
 pub const TABLE_BYTES: usize = 160;
 pub const ELEMENT_BYTES: usize = 40;
 const ENTRY_BYTES: usize = 110;
+/// The size of a table in a calibrated run, including its handle and minimum capacity.
+pub const COLLECTED_TABLE_BYTES: usize = 256;
+/// A shorter array is never converted to map entries.
+const SPARSE_ARRAY_MIN: usize = 1 << 14;
+/// A larger map does not fit in the processor's cache.
+const CACHED_ENTRIES_MAX: usize = 4096;
 
 #[derive(Default)]
 pub struct Table {
@@ -45,6 +52,18 @@ pub fn array_index(key: &Value) -> Option<usize> {
     let Value::Number(number) = *key else { return None };
     let whole = number as usize;
     whole.checked_sub(1).filter(|_| whole as f64 == number)
+}
+
+impl Object for Table {
+    fn trace(&self, visit: &mut dyn FnMut(&Handle)) {
+        let values = self.array.iter().chain(self.map.keys()).chain(self.map.values());
+        let metatable = self.metatable.iter().map(|table| &table.0);
+        values.filter_map(Value::handle).chain(metatable).for_each(visit);
+    }
+
+    fn bytes(&self) -> usize {
+        COLLECTED_TABLE_BYTES + self.array.len() * ELEMENT_BYTES + self.map.len() * ENTRY_BYTES
+    }
 }
 
 impl Table {
@@ -79,6 +98,31 @@ impl Table {
     /// As [`Table::set`] for a constructor, whose nils count for the length.
     pub fn set_element(&mut self, key: usize, value: Value) -> usize {
         if key == self.array.len() + 1 { self.push(value) } else { self.set(key.into(), value) }
+    }
+
+    pub fn has_large_map(&self) -> bool {
+        self.map.len() > CACHED_ENTRIES_MAX
+    }
+
+    /// Call before `key` gets a value. If that would double a mostly empty array, the elements after the first hole
+    /// move to the map, so that a queue does not grow with every element that passes through it.
+    pub fn compact_before(&mut self, key: &Value) {
+        let len = self.array.len();
+        if len < SPARSE_ARRAY_MIN || !len.is_power_of_two() || array_index(key) != Some(len) {
+            return;
+        }
+        if self.array.iter().filter(|value| !value.is_nil()).count() > len / 4 {
+            return;
+        }
+        let dense = self.array.iter().take_while(|value| !value.is_nil()).count();
+        let mut array = std::mem::take(&mut self.array);
+        for (key, value) in (dense + 1..).zip(array.drain(dense..)) {
+            if !value.is_nil() {
+                self.insert(key.into(), value);
+            }
+        }
+        array.shrink_to_fit();
+        self.array = array;
     }
 
     fn push(&mut self, value: Value) -> usize {

@@ -1,7 +1,6 @@
 //! The values of Lua.
 //!
-//! Tables, upvalues and coroutines belong to the machine, and values name them by number. So no value owns
-//! another one: there is no cycle to collect, and no address to show.
+//! Tables, upvalues and coroutines belong to the machine, and values refer to them by [`Handle`].
 
 use std::borrow::Cow;
 use std::hash::{Hash, Hasher};
@@ -9,6 +8,7 @@ use std::rc::Rc;
 
 use smallvec::SmallVec;
 
+use crate::arena::{Handle, Object};
 use crate::code::Prototype;
 use crate::library::Native;
 use crate::number;
@@ -19,9 +19,9 @@ pub type Text = Rc<[u8]>;
 /// Arguments, or results.
 pub type Values = SmallVec<[Value; 4]>;
 
-/// The number of a table: the shared ones come first, then those of the run.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub struct TableId(pub usize);
+/// A reference to a table. The shared tables have the lowest IDs.
+#[derive(Clone)]
+pub struct TableId(pub Handle);
 
 #[derive(Clone, Default)]
 pub enum Value {
@@ -35,16 +35,33 @@ pub enum Value {
     Native(&'static Native),
     /// A native function with a state, which it gets as its first argument.
     Bound(&'static Native, TableId),
-    Coroutine(usize),
+    Coroutine(Handle),
     /// `cjson.null`.
     Null,
 }
 
 /// A function that was written in Lua.
 pub struct Closure {
-    pub id: usize,
+    pub handle: Handle,
     pub prototype: Rc<Prototype>,
-    pub upvalues: Vec<usize>,
+    pub upvalues: Vec<Handle>,
+}
+
+pub const CLOSURE_BYTES: usize = 128;
+
+impl Object for Rc<Closure> {
+    fn trace(&self, visit: &mut dyn FnMut(&Handle)) {
+        self.upvalues.iter().for_each(visit);
+    }
+
+    fn bytes(&self) -> usize {
+        CLOSURE_BYTES + 8 * self.upvalues.len()
+    }
+
+    /// Values share the closure itself, not its handle.
+    fn reference_count(&self, _: &Handle) -> usize {
+        Rc::strong_count(self)
+    }
 }
 
 impl Value {
@@ -81,10 +98,18 @@ impl Value {
 
     /// What stands in for its address.
     pub fn id(&self) -> usize {
+        self.handle().map_or(0, |handle| handle.id)
+    }
+
+    /// The object that it refers to.
+    #[inline]
+    pub fn handle(&self) -> Option<&Handle> {
         match self {
-            Self::Table(TableId(id)) | Self::Bound(_, TableId(id)) | Self::Coroutine(id) => *id,
-            Self::Closure(closure) => closure.id,
-            _ => 0,
+            Self::Table(TableId(it)) | Self::Bound(_, TableId(it)) | Self::Coroutine(it) => {
+                Some(it)
+            }
+            Self::Closure(closure) => Some(&closure.handle),
+            _ => None,
         }
     }
 
@@ -173,5 +198,11 @@ impl From<&'static str> for Value {
 impl From<TableId> for Value {
     fn from(table: TableId) -> Self {
         Self::Table(table)
+    }
+}
+
+impl From<&TableId> for Value {
+    fn from(table: &TableId) -> Self {
+        Self::Table(table.clone())
     }
 }

@@ -1,12 +1,12 @@
-//! The basic functions, without those that reach files, other environments or the collector.
+//! The basic functions, without those that reach files or other environments.
 
 use smallvec::smallvec;
 
 use super::{Args, Native, RESULTS_MAX, none, one};
-use crate::code::{Code, compile_steps};
+use crate::code::{Code, CompileCost, compile_steps};
 use crate::number;
 use crate::value::{Value, Values, excerpt};
-use crate::vm::{Buffer, Error, Result, Vm, fail};
+use crate::vm::{Buffer, Error, Result, STEPS_PER_UNIT, Vm, fail};
 
 pub static FUNCTIONS: &[Native] = &[
     Native("next", next),
@@ -113,17 +113,18 @@ fn xpcall(vm: &mut Vm<'_>, args: Args<'_>) -> Result<Values> {
     }))
 }
 
-/// Memory is given back when the run ends, whatever is asked for here.
+/// The collector cannot be stopped or tuned.
 fn collect_garbage(vm: &mut Vm<'_>, args: Args<'_>) -> Result<Values> {
     match vm.text_of(args.get(0))?.as_deref() {
         Some(b"count") => one(vm.held() as f64 / 1024.0),
-        Some(b"step") => one(true),
+        Some(b"step") => one(vm.collect_if_amortized().map(|()| true)?),
+        Some(b"collect") | None => one(vm.collect_for(0).map(|()| 0.0)?),
         _ => one(0.0),
     }
 }
 
 fn get_metatable(vm: &mut Vm<'_>, args: Args<'_>) -> Result<Values> {
-    let metatable = vm.metatable(args.any(0)?).map(Value::Table);
+    let metatable = vm.metatable(args.any(0)?).map(Value::from);
     one(vm.metamethod(args.get(0), "__metatable").or(metatable).unwrap_or_default())
 }
 
@@ -131,7 +132,7 @@ fn set_metatable(vm: &mut Vm<'_>, args: Args<'_>) -> Result<Values> {
     let table = args.table(0)?;
     let metatable = match args.values.get(1) {
         Some(Value::Nil) => None,
-        Some(Value::Table(metatable)) => Some(*metatable),
+        Some(Value::Table(metatable)) => Some(metatable.clone()),
         _ => return args.bad(1, "nil or table expected"),
     };
     if vm.metamethod(args.get(0), "__metatable").is_some() {
@@ -161,16 +162,25 @@ fn load_string(vm: &mut Vm<'_>, args: Args<'_>) -> Result<Values> {
     let name = name.split(['\n', '\0']).next().unwrap_or_default();
     let name =
         name.strip_prefix(['=', '@']).map_or_else(|| format!("[string \"{name}\"]"), String::from);
-    vm.spend(compile_steps(&source) as usize)?;
-    vm.hold(1024 + 32 * source.len())?;
+    let (steps, bytes) = if vm.is_calibrated {
+        let cost = CompileCost::of(&source);
+        (cost.steps as usize / STEPS_PER_UNIT, cost.bytes as usize)
+    } else {
+        (compile_steps(&source) as usize, 1024 + 32 * source.len())
+    };
+    vm.spend(steps)?;
+    vm.hold(bytes)?;
     match Code::compile(&name, &source) {
-        Ok(code) => one(vm.new_closure(&code.0, Vec::new())?),
+        Ok(code) => {
+            vm.adopt_chunk(&code.0, bytes);
+            one(vm.new_closure(&code.0, Vec::new())?)
+        }
         Err(message) => Ok(smallvec![Value::Nil, vm.string(message)?]),
     }
 }
 
 fn raw_equal(vm: &mut Vm<'_>, args: Args<'_>) -> Result<Values> {
-    vm.spend(args.get(0).bytes() / 8)?;
+    vm.spend(args.get(0).bytes() / vm.rate(8, 32))?;
     one(args.any(0)? == args.any(1)?)
 }
 

@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use super::base::{raise, with_status};
 use super::{Args, Native, one};
+use crate::arena::Handle;
 use crate::value::{Value, Values};
 use crate::vm::{Result, Vm};
 
@@ -33,6 +34,6 @@ fn wrap(vm: &mut Vm<'_>, args: Args<'_>) -> Result<Values> {
     one(Value::Bound(&WRAPPED, vm.new_table(vec![coroutine])?))
 }
 
-fn id(value: &Value, args: Args<'_>) -> Result<usize> {
-    if let Value::Coroutine(id) = value { Ok(*id) } else { args.bad(0, "coroutine expected") }
+fn id<'v>(value: &'v Value, args: Args<'_>) -> Result<&'v Handle> {
+    if let Value::Coroutine(id) = value { Ok(id) } else { args.bad(0, "coroutine expected") }
 }

@@ -68,8 +68,8 @@ impl<'a> Args<'a> {
         self.values.get(at).map_or_else(|| self.bad(at, "value expected"), Ok)
     }
 
-    pub fn table(self, at: usize) -> Result<TableId> {
-        if let Value::Table(table) = self.get(at) { Ok(*table) } else { self.expected(at, "table") }
+    pub fn table(self, at: usize) -> Result<&'a TableId> {
+        if let Value::Table(table) = self.get(at) { Ok(table) } else { self.expected(at, "table") }
     }
 
     pub fn callback(self, at: usize) -> Result<&'a Value> {

@@ -51,7 +51,7 @@ impl Packer<'_, '_> {
             }
             Value::Number(it) => self.put(0xcb, &number::double_bytes(it)),
             Value::String(ref text) => self.string(text),
-            Value::Table(table) if depth < PACKED_DEPTH_MAX => self.table(table, depth + 1),
+            Value::Table(ref table) if depth < PACKED_DEPTH_MAX => self.table(table, depth + 1),
             _ => self.put(0xc0, &[]),
         }
     }
@@ -83,7 +83,7 @@ impl Packer<'_, '_> {
         self.vm.append(&mut self.out, text)
     }
 
-    fn table(&mut self, table: TableId, depth: usize) -> Result<()> {
+    fn table(&mut self, table: &TableId, depth: usize) -> Result<()> {
         let (count, largest) = array_shape(self.vm, table)?;
         let is_array = largest == Some(count);
         let (short, long) = if is_array { (0x90, 0xdc) } else { (0x80, 0xde) };
@@ -180,9 +180,9 @@ impl<'u> Unpacker<'u, '_> {
             let first = self.value(depth)?;
             if has_keys {
                 let value = self.value(depth)?;
-                self.vm.raw_set(table, first, value)?;
+                self.vm.raw_set(&table, first, value)?;
             } else {
-                self.vm.set_element(table, index, first)?;
+                self.vm.set_element(&table, index, first)?;
             }
         }
         Ok(table.into())

@@ -81,7 +81,8 @@ fn find(vm: &mut Vm<'_>, args: Args<'_>) -> Result<Values> {
     let found = if args.get(3).is_true() || !pattern.iter().any(|it| b"^$*+?.([%-".contains(it)) {
         // Afterwards, or splitting a text would cost its square. The time is linear, and the text is paid for.
         let skipped = memchr::memmem::find(&text[from..], &pattern);
-        matcher.vm.spend(skipped.unwrap_or(text.len() - from))?;
+        let searched = skipped.unwrap_or(text.len() - from);
+        matcher.vm.spend(matcher.vm.rate(searched, searched / 5))?;
         skipped.map(|skipped| from + skipped..from + skipped + pattern.len())
     } else {
         matcher.find(&pattern, from)?

@@ -18,7 +18,7 @@ pub static FUNCTIONS: &[Native] = &[
 ];
 
 /// The first argument, and its length.
-fn list(vm: &Vm<'_>, args: Args<'_>) -> Result<(TableId, i64)> {
+fn list<'a>(vm: &Vm<'_>, args: Args<'a>) -> Result<(&'a TableId, i64)> {
     args.table(0).map(|table| (table, vm.table(table).length() as i64))
 }
 
@@ -75,7 +75,7 @@ fn max_key(vm: &mut Vm<'_>, args: Args<'_>) -> Result<Values> {
     one(max)
 }
 
-fn copy(vm: &mut Vm<'_>, table: TableId, from: i64, to: i64) -> Result<()> {
+fn copy(vm: &mut Vm<'_>, table: &TableId, from: i64, to: i64) -> Result<()> {
     vm.raw_set(table, to.into(), vm.table(table).get(&from.into()))
 }
 
@@ -142,7 +142,7 @@ fn merge_sort(
 }
 
 /// How many keys a table has, and the largest one if all are whole numbers from 1 on.
-pub(super) fn array_shape(vm: &mut Vm<'_>, table: TableId) -> Result<(usize, Option<usize>)> {
+pub(super) fn array_shape(vm: &mut Vm<'_>, table: &TableId) -> Result<(usize, Option<usize>)> {
     let (mut position, mut count, mut largest) = (0, 0, Some(0));
     while let Some((key, _)) = vm.next_entry(table, &mut position)? {
         count += 1;

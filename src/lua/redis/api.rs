@@ -56,10 +56,17 @@ fn call(vm: &mut Vm<'_>, args: Args<'_>) -> Result<Values> {
 }
 
 fn command(vm: &mut Vm<'_>, args: Args<'_>) -> Result<Reply> {
-    match request(vm, args)? {
-        Ok(request) => Ok(vm.host.call(&request)?),
-        Err(why) => Ok(refusal(why)),
-    }
+    let reply = vm.with_scratch(|vm| -> Result<_> {
+        let request = match request(vm, args)? {
+            Ok(request) => request,
+            Err(why) => return Ok(refusal(why)),
+        };
+        vm.share_memory()?;
+        Ok(vm.host.call(&request)?)
+    })?;
+    vm.reclaim_memory()?;
+    vm.reserve(reply.held_bytes())?;
+    Ok(reply)
 }
 
 fn check_permission(vm: &mut Vm<'_>, args: Args<'_>) -> Result<Values> {
@@ -75,11 +82,16 @@ fn request(vm: &mut Vm<'_>, args: Args<'_>) -> Result<Result<Vec<Bytes>, &'stati
     if args.values.is_empty() {
         return Ok(Err("Please specify at least one argument for this redis lib call"));
     }
-    let bytes = args.values.iter().map(|value| WORD_BYTES + value.bytes()).sum();
+    let bytes: usize = args.values.iter().map(|value| WORD_BYTES + value.bytes()).sum();
     vm.spend(COMMAND_STEPS + args.values.iter().map(word_steps).sum::<usize>())?;
-    // It must fit, but is gone before the script goes on.
-    vm.hold(bytes)?;
-    vm.release(bytes);
+    if vm.is_calibrated {
+        vm.reserve(bytes)?;
+        vm.spend(48 * args.len() + bytes / 4)?;
+    } else {
+        // It must fit, but is gone before the script goes on.
+        vm.hold(bytes)?;
+        vm.release(bytes);
+    }
     let words: Option<_> = args.values.iter().map(word).collect();
     Ok(words.ok_or("Lua redis lib command arguments must be strings or integers"))
 }

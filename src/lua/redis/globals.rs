@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::{api, register};
+use crate::arena::{Header, Kind};
 use crate::library::{Args, Native, one};
 use crate::library::{base, bit, coroutine, json, math, msgpack, string, structs, table};
 use crate::table::Table;
@@ -59,7 +60,7 @@ fn redis_basics(version: &'static str) -> Vec<Field> {
 
 impl Globals {
     /// This thread's sandbox for a Redis version.
-    pub(super) fn of(version: &'static str) -> Rc<Self> {
+    pub(crate) fn of(version: &'static str) -> Rc<Self> {
         thread_local!(static ALL: RefCell<BTreeMap<&'static str, Rc<Globals>>> = RefCell::default());
         let new = || Rc::new(Self::new(version));
         ALL.with_borrow_mut(|all| Rc::clone(all.entry(version).or_insert_with(new)))
@@ -73,7 +74,7 @@ impl Globals {
                 table.set(name.into(), value);
             }
             tables.push(table);
-            TableId(tables.len() - 1)
+            TableId(Rc::new(Header::new(Kind::Shared, tables.len() - 1)))
         };
         let string = add(string::FUNCTIONS, &[]);
         let constants = [("pi", std::f64::consts::PI.into()), ("huge", f64::INFINITY.into())];
@@ -86,19 +87,19 @@ impl Globals {
             ("math", add(math::FUNCTIONS, &constants).into()),
             ("os", add(base::OS, &[]).into()),
             ("redis", add(api::FUNCTIONS, &redis_basics(version)).into()),
-            ("string", string.into()),
+            ("string", Value::from(&string)),
             ("struct", add(structs::FUNCTIONS, &[]).into()),
             ("table", add(table::FUNCTIONS, &[]).into()),
         ];
         let for_calls = add(base::FUNCTIONS, &variables);
         let redis_for_loading = add(register::FUNCTIONS, &redis_basics(version));
-        let for_loading = add(&[], &[("redis", redis_for_loading.into())]);
+        let for_loading = add(&[], &[("redis", Value::from(&redis_for_loading))]);
         let string_metatable = add(&[], &[("__index", string.into())]);
         let strict = add(STRICT, &[]);
-        for TableId(id) in [for_calls, for_loading, redis_for_loading] {
-            tables[id].metatable = Some(strict);
+        for TableId(handle) in [&for_calls, &for_loading, &redis_for_loading] {
+            tables[handle.id].metatable = Some(strict.clone());
         }
-        tables[for_calls.0].set("_G".into(), for_calls.into());
+        tables[for_calls.0.id].set("_G".into(), Value::from(&for_calls));
         Self { tables, for_calls, for_loading, string_metatable }
     }
 }

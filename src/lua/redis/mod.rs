@@ -110,9 +110,9 @@ fn run_main(vm: &mut Vm<'_>, code: &Code) -> Result<Values> {
 }
 
 fn load(vm: &mut Vm<'_>, code: &Code) -> Result<Functions> {
-    (vm.globals, vm.run.functions) = (vm.shared.for_loading, Some(Functions::new()));
+    (vm.globals, vm.run.functions) = (&vm.shared.for_loading, Some(Functions::new()));
     run_main(vm, code)?;
-    vm.globals = vm.shared.for_calls;
+    vm.globals = &vm.shared.for_calls;
     Ok(vm.run.functions.take().unwrap_or_default())
 }
 
@@ -138,5 +138,5 @@ fn describe(vm: &mut Vm<'_>, error: Error) -> Result<String, Abort> {
 /// The text in `{err = text}`.
 pub fn error_text(vm: &Vm<'_>, value: &Value) -> Option<Text> {
     let Value::Table(table) = value else { return None };
-    if let Value::String(text) = vm.table(*table).field("err") { Some(text) } else { None }
+    if let Value::String(text) = vm.table(table).field("err") { Some(text) } else { None }
 }

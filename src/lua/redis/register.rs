@@ -80,7 +80,7 @@ fn wrong<T>(vm: &mut Vm<'_>, why: &str) -> Result<T> {
 
 fn register(vm: &mut Vm<'_>, args: Args<'_>) -> Result<Values> {
     let Given { name, callback, description, flags } = given(vm, args)?;
-    vm.hold(256 + 4 * name.bytes() + description.bytes())?;
+    vm.retain(256 + 4 * name.bytes() + description.bytes())?;
     let Some(name) = vm.text_of(&name)? else {
         return wrong(vm, "% must get a function name argument");
     };
@@ -101,7 +101,7 @@ fn register(vm: &mut Vm<'_>, args: Args<'_>) -> Result<Values> {
 
 fn given(vm: &mut Vm<'_>, args: Args<'_>) -> Result<Given> {
     let why = match args.values {
-        [Value::Table(table)] => return named(vm, *table),
+        [Value::Table(table)] => return named(vm, table),
         [_] => {
             "calling % with a single argument is only applicable to Lua table (representing named arguments)."
         }
@@ -119,7 +119,7 @@ fn given(vm: &mut Vm<'_>, args: Args<'_>) -> Result<Given> {
     wrong(vm, why)
 }
 
-fn named(vm: &mut Vm<'_>, table: TableId) -> Result<Given> {
+fn named(vm: &mut Vm<'_>, table: &TableId) -> Result<Given> {
     let (mut given, mut position) = (Given::default(), 0);
     while let Some((key, value)) = vm.next_entry(table, &mut position)? {
         match &*vm.text_of(&key)?.unwrap_or_default() {
@@ -137,7 +137,7 @@ fn named(vm: &mut Vm<'_>, table: TableId) -> Result<Given> {
 }
 
 fn flags(vm: &mut Vm<'_>, names: &Value) -> Result<Flags> {
-    let Value::Table(names) = *names else {
+    let Value::Table(names) = names else {
         return wrong(vm, "flags argument to % must be a table representing function flags");
     };
     (1..=vm.table(names).length()).try_fold(Flags::default(), |flags, key| {

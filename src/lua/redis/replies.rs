@@ -21,7 +21,7 @@ pub fn line(text: &[u8]) -> String {
 /// `{tag = value}`
 pub fn tagged(vm: &mut Vm<'_>, tag: &'static str, value: Value) -> Result<Value> {
     let table = vm.new_table(Vec::new())?;
-    vm.raw_set(table, tag.into(), value).map(|()| table.into())
+    vm.raw_set(&table, tag.into(), value).map(|()| table.into())
 }
 
 fn tagged_text(vm: &mut Vm<'_>, tag: &'static str, text: &[u8]) -> Result<Value> {
@@ -35,6 +35,9 @@ pub fn to_lua(vm: &mut Vm<'_>, reply: &Reply) -> Result<Value> {
 }
 
 fn from_resp2(vm: &mut Vm<'_>, reply: &Reply) -> Result<Value> {
+    if matches!(reply, Reply::Double(_) | Reply::Decimal(_)) {
+        vm.spend(vm.rate(0, 100))?;
+    }
     Ok(match reply {
         Reply::Simple(text) => tagged_text(vm, "ok", text.as_bytes())?,
         Reply::Error(error) => tagged_text(vm, "err", error.to_string().as_bytes())?,
@@ -94,7 +97,7 @@ fn map<'r>(
     let table = vm.new_table(Vec::new())?;
     for (key, value) in pairs {
         let (key, value) = (to_lua(vm, key)?, to_lua(vm, value)?);
-        vm.raw_set(table, key, value)?;
+        vm.raw_set(&table, key, value)?;
     }
     tagged(vm, tag, table.into())
 }
@@ -112,12 +115,12 @@ pub fn to_reply(vm: &mut Vm<'_>, value: &Value, depth: usize) -> Result<Reply, A
         Value::Table(_) if depth == DEPTH_MAX => {
             ReplyError::Raw("ERR reached lua stack limit".into()).into()
         }
-        Value::Table(table) => from_table(vm, table, depth + 1)?,
+        Value::Table(ref table) => from_table(vm, table, depth + 1)?,
         _ => Reply::Null,
     })
 }
 
-fn from_table(vm: &mut Vm<'_>, table: TableId, depth: usize) -> Result<Reply, Abort> {
+fn from_table(vm: &mut Vm<'_>, table: &TableId, depth: usize) -> Result<Reply, Abort> {
     vm.hold(2 * REPLY_BYTES)?;
     for tag in ["err", "ok", "double", "big_number", "verbatim_string", "map", "set"] {
         let value = vm.table(table).field(tag);
@@ -128,12 +131,12 @@ fn from_table(vm: &mut Vm<'_>, table: TableId, depth: usize) -> Result<Reply, Ab
             ("ok", Value::String(text)) => Reply::simple(line(&text)),
             ("double", Value::Number(it)) => Reply::Double(if it.is_nan() { f64::NAN } else { it }),
             ("big_number", Value::String(text)) => Reply::BigNumber(line(&text).into()),
-            ("verbatim_string", Value::Table(parts)) if let Some(it) = verbatim(vm, parts)? => it,
-            ("map", Value::Table(map)) => Reply::Map(entries(vm, map, |vm, key, value| {
+            ("verbatim_string", Value::Table(parts)) if let Some(it) = verbatim(vm, &parts)? => it,
+            ("map", Value::Table(map)) => Reply::Map(entries(vm, &map, |vm, key, value| {
                 Ok((to_reply(vm, key, depth)?, to_reply(vm, value, depth)?))
             })?),
             ("set", Value::Table(set)) => {
-                Reply::Set(entries(vm, set, |vm, key, _| to_reply(vm, key, depth))?)
+                Reply::Set(entries(vm, &set, |vm, key, _| to_reply(vm, key, depth))?)
             }
             _ => continue,
         });
@@ -147,7 +150,7 @@ fn from_table(vm: &mut Vm<'_>, table: TableId, depth: usize) -> Result<Reply, Ab
     }
 }
 
-fn verbatim(vm: &mut Vm<'_>, parts: TableId) -> Result<Option<Reply>, Abort> {
+fn verbatim(vm: &mut Vm<'_>, parts: &TableId) -> Result<Option<Reply>, Abort> {
     let parts = ["format", "string"].map(|name| vm.table(parts).field(name));
     let [Value::String(format), Value::String(text)] = parts else { return Ok(None) };
     vm.hold(text.len())?;
@@ -157,7 +160,7 @@ fn verbatim(vm: &mut Vm<'_>, parts: TableId) -> Result<Option<Reply>, Abort> {
 
 fn entries<T>(
     vm: &mut Vm<'_>,
-    table: TableId,
+    table: &TableId,
     convert: impl Fn(&mut Vm<'_>, &Value, &Value) -> Result<T, Abort>,
 ) -> Result<Vec<T>, Abort> {
     let (mut position, mut all) = (0, Vec::new());

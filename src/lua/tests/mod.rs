@@ -1,25 +1,67 @@
 //! The machine against the reference implementation, and against scripts that mean harm.
 
+mod charges;
+mod memory;
+
 use bytes::Bytes;
 use resp::Reply;
 
 use crate::{Abort, Call, Code, Host, eval};
 
-/// Has so many steps left, and answers every command with OK.
-struct Budget(u64);
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Mode {
+    /// Below feature level 5.
+    Released,
+    Calibrated,
+    /// Calibrated, with a collection at every allocation.
+    Stressed,
+}
+
+const MODES: [Mode; 3] = [Mode::Released, Mode::Calibrated, Mode::Stressed];
+
+/// Has a number of steps left, and answers a command with its own words in nested arrays.
+struct Budget {
+    mode: Mode,
+    steps: u64,
+    memory: Option<usize>,
+}
+
+impl Budget {
+    fn new(mode: Mode, steps: u64) -> Self {
+        Self { mode, steps, memory: None }
+    }
+}
 
 impl Host for Budget {
     fn spend(&mut self, steps: u64) -> Result<(), Abort> {
-        self.0 = self.0.checked_sub(steps).ok_or(Abort::Host)?;
+        self.steps = self.steps.checked_sub(steps).ok_or(Abort::Host)?;
         Ok(())
     }
 
-    fn call(&mut self, _: &[Bytes]) -> Result<Reply, Abort> {
-        Ok(Reply::OK)
+    fn call(&mut self, request: &[Bytes]) -> Result<Reply, Abort> {
+        let nested = |word: &Bytes| Reply::Array(vec![Reply::Bulk(word.clone()), Reply::OK]);
+        Ok(Reply::Array(request.iter().map(nested).collect()))
     }
 
     fn seed(&mut self) -> u64 {
         1
+    }
+
+    fn is_calibrated(&self) -> bool {
+        self.mode != Mode::Released
+    }
+
+    fn memory_left(&self) -> Option<usize> {
+        self.memory
+    }
+
+    /// A large heap may grow a little between collections, which would otherwise take quadratic time.
+    fn stress_threshold(&self, live: usize) -> usize {
+        match self.mode {
+            Mode::Stressed if live < 64 << 10 => 0,
+            Mode::Stressed => live + live / 8,
+            _ => usize::MAX,
+        }
     }
 }
 
@@ -28,8 +70,12 @@ fn run_within(budget: &mut Budget, source: &str) -> Result<Reply, Abort> {
     eval(budget, &code, Call { name: b"test", keys: &[], args: &[] })
 }
 
+/// The result, which must be the same in every mode.
 fn run(source: &str) -> Result<Reply, Abort> {
-    run_within(&mut Budget(u64::MAX), source)
+    let [released, calibrated, stressed] =
+        MODES.map(|mode| run_within(&mut Budget::new(mode, u64::MAX), source));
+    assert_eq!([&released, &stressed], [&calibrated; 2], "{source}");
+    calibrated
 }
 
 #[test]
@@ -92,8 +138,11 @@ fn work_is_charged_by_its_size_and_no_script_catches_the_end_of_its_budget() {
              for i = 1, 1000 do pcall(function() {work} end) end"
             )
         };
-        assert_eq!(run_within(&mut Budget(5_000_000), &source("")), Ok(Reply::Null));
-        assert_eq!(run_within(&mut Budget(5_000_000), &source(work)), Err(Abort::Host), "{work}");
+        for (mode, steps) in [(Mode::Released, 5_000_000), (Mode::Calibrated, 6_000_000)] {
+            let result = |source: String| run_within(&mut Budget::new(mode, steps), &source);
+            assert_eq!(result(source("")), Ok(Reply::Null));
+            assert_eq!(result(source(work)), Err(Abort::Host), "{mode:?}: {work}");
+        }
     }
 }
 
@@ -152,13 +201,15 @@ fn a_run_is_the_same_whatever_ran_before() {
         end
         cjson.encode_number_precision(3)
         return {seen, gcinfo(), tostring(os.clock())}";
-    let measured = || {
-        let mut budget = Budget(u64::MAX);
-        (run_within(&mut budget, SOURCE).unwrap(), budget.0)
-    };
-    let fresh = std::thread::spawn(measured).join().unwrap();
-    assert!(!fresh.0.is_error(), "{fresh:?}");
-    assert_eq!([measured(), measured()], [fresh.clone(), fresh]);
+    for mode in MODES {
+        let measured = move || {
+            let mut budget = Budget::new(mode, u64::MAX);
+            (run_within(&mut budget, SOURCE).unwrap(), budget.steps)
+        };
+        let fresh = std::thread::spawn(measured).join().unwrap();
+        assert!(!fresh.0.is_error(), "{fresh:?}");
+        assert_eq!([measured(), measured()], [fresh.clone(), fresh]);
+    }
 }
 
 #[test]
@@ -207,8 +258,14 @@ fn no_function_panics_whatever_its_arguments() {
             for pair in 0..values.len().pow(2) {
                 let args = &[pair / values.len(), pair % values.len()]
                     .map(|at| Bytes::from(vec![0; at + 1]));
-                let reply = eval(&mut Budget(200_000), &code, Call { name: b"test", keys, args });
-                assert!(matches!(reply, Ok(Reply::Null) | Err(_)), "{keys:?}: {reply:?}");
+                for (mode, steps) in [(Mode::Released, 200_000), (Mode::Stressed, 500_000)] {
+                    let reply = eval(
+                        &mut Budget::new(mode, steps),
+                        &code,
+                        Call { name: b"test", keys, args },
+                    );
+                    assert!(matches!(reply, Ok(Reply::Null) | Err(_)), "{keys:?}: {reply:?}");
+                }
             }
         }
     }

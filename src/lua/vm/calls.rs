@@ -8,10 +8,11 @@ use std::rc::Rc;
 
 use super::{Error, Result, Vm, fail};
 use crate::Abort;
-use crate::code::Prototype;
+use crate::arena::{Handle, Object};
+use crate::code::{Prototype, op};
 use crate::library::{Args, Native};
 use crate::table::ELEMENT_BYTES;
-use crate::value::{Closure, Value, Values};
+use crate::value::{CLOSURE_BYTES, Closure, Value, Values};
 
 /// As in Lua 5.1.
 const FRAMES_MAX: usize = 20_000;
@@ -19,6 +20,7 @@ const FRAMES_MAX: usize = 20_000;
 const DEPTH_MAX: usize = 200;
 /// What a frame takes beside its registers.
 const FRAME_BYTES: usize = 96;
+const UPVALUE_BYTES: usize = 96;
 const CALL_STEPS: usize = 180;
 /// Passing an argument or a result.
 pub(super) const VALUE_STEPS: usize = 16;
@@ -28,9 +30,37 @@ pub struct Thread {
     pub stack: Vec<Value>,
     pub frames: Vec<Frame>,
     /// Places of the stack, ascending, each with the upvalue that it is.
-    open_upvalues: Vec<(usize, usize)>,
+    open_upvalues: Vec<(usize, Handle)>,
     /// The most bytes that stack and frames have taken.
     held: usize,
+}
+
+impl Thread {
+    pub fn trace(&self, visit: &mut dyn FnMut(&Handle)) {
+        let varargs = self.frames.iter().flat_map(|frame| &frame.varargs);
+        let values = self.stack.iter().chain(varargs).filter_map(Value::handle);
+        let closures = self.frames.iter().map(|frame| &frame.closure.handle);
+        let upvalues = self.open_upvalues.iter().map(|(_, upvalue)| upvalue);
+        values.chain(closures).chain(upvalues).for_each(visit);
+    }
+
+    pub fn bytes(&self) -> usize {
+        let varargs: usize = self.frames.iter().map(|frame| frame.varargs.len()).sum();
+        self.held + varargs * ELEMENT_BYTES
+    }
+
+    /// Clears the registers above each function that is being called. Its arguments have been copied, and the other
+    /// values are leftovers that would keep garbage alive.
+    pub fn clear_dead_registers(&mut self) {
+        for frame in self.frames.iter().filter(|frame| frame.pc > 0) {
+            let prototype = &frame.closure.prototype;
+            let current = prototype.instructions[frame.pc - 1];
+            if matches!(current.op(), op::CALL | op::TAIL_CALL) {
+                let registers = &mut self.stack[frame.base..][..prototype.registers];
+                registers[current.a() + 1..].fill(Value::Nil);
+            }
+        }
+    }
 }
 
 pub struct Frame {
@@ -43,8 +73,21 @@ pub struct Frame {
 }
 
 pub enum Upvalue {
-    Open { thread: usize, place: usize },
+    Open { coroutine: Option<Handle>, place: usize },
     Closed(Value),
+}
+
+impl Object for Upvalue {
+    fn trace(&self, visit: &mut dyn FnMut(&Handle)) {
+        match self {
+            Self::Open { coroutine, .. } => coroutine.iter().for_each(visit),
+            Self::Closed(value) => value.handle().into_iter().for_each(visit),
+        }
+    }
+
+    fn bytes(&self) -> usize {
+        UPVALUE_BYTES
+    }
 }
 
 /// What is really called for a value.
@@ -124,7 +167,7 @@ impl Vm<'_> {
             Value::Closure(closure) => Ok(Callee::Lua(Rc::clone(closure))),
             Value::Native(native) => Ok(Callee::Native(native)),
             Value::Bound(native, state) => {
-                args.insert(0, Value::Table(*state));
+                args.insert(0, state.into());
                 Ok(Callee::Native(native))
             }
             _ => match self.metamethod(function, "__call").filter(Value::is_function) {
@@ -138,7 +181,10 @@ impl Vm<'_> {
     }
 
     pub(super) fn call_native(&mut self, native: &Native, values: &[Value]) -> Result<Values> {
-        let results = native.1(self, Args { function: native.0, values })?;
+        let results = self.with_scratch(|vm| {
+            vm.reserve(values.len() * ELEMENT_BYTES)?;
+            native.1(vm, Args { function: native.0, values })
+        })?;
         self.spend(VALUE_STEPS * results.len())?;
         Ok(results)
     }
@@ -152,8 +198,8 @@ impl Vm<'_> {
         let bytes = (base + registers) * ELEMENT_BYTES + frames * FRAME_BYTES;
         let grown = bytes.saturating_sub(self.thread.held);
         let more = if has_varargs { args.len().saturating_sub(parameters) } else { 0 };
+        self.allocate(grown + more * ELEMENT_BYTES)?;
         self.thread.held += grown;
-        self.hold(grown + more * ELEMENT_BYTES)?;
         self.spend(2 * registers)?;
         let mut args = args.into_iter();
         self.thread.stack.reserve(registers);
@@ -162,7 +208,7 @@ impl Vm<'_> {
         let varargs: Vec<Value> = args.take(more).collect();
         if needs_arg {
             let arg = self.new_table(varargs.clone())?;
-            self.raw_set(arg, "n".into(), more.into())?;
+            self.raw_set(&arg, "n".into(), more.into())?;
             self.thread.stack[base + parameters] = arg.into();
         }
         self.thread.frames.push(Frame { closure, base, pc: 0, varargs });
@@ -173,45 +219,53 @@ impl Vm<'_> {
         let Some(frame) = self.thread.frames.pop() else { return };
         self.close_upvalues(frame.base);
         self.thread.stack.truncate(frame.base);
-        self.release(frame.varargs.len() * ELEMENT_BYTES);
+        self.deallocate(frame.varargs.len() * ELEMENT_BYTES);
     }
 
     pub fn new_closure(
         &mut self,
         prototype: &Rc<Prototype>,
-        upvalues: Vec<usize>,
+        upvalues: Vec<Handle>,
     ) -> Result<Value> {
-        self.hold(64 + upvalues.len() * 64)?;
-        self.closures += 1;
-        let closure = Closure { id: self.closures, prototype: Rc::clone(prototype), upvalues };
-        Ok(Value::Closure(Rc::new(closure)))
+        self.allocate(
+            self.rate(64, CLOSURE_BYTES) + upvalues.len() * self.rate(64, 8 + UPVALUE_BYTES),
+        )?;
+        let handle = self.heap.closures.new_handle();
+        let closure = Rc::new(Closure { handle, prototype: Rc::clone(prototype), upvalues });
+        if self.is_calibrated {
+            self.heap.closures.insert(&closure.handle, Rc::clone(&closure));
+        }
+        Ok(Value::Closure(closure))
     }
 
     /// The upvalue that a place of the stack is: all closures get the same one.
-    pub(super) fn open_upvalue(&mut self, place: usize) -> usize {
+    pub(super) fn open_upvalue(&mut self, place: usize) -> Handle {
         let open = &mut self.thread.open_upvalues;
         let at = open.binary_search_by_key(&place, |(place, _)| *place).unwrap_or_else(|at| {
-            open.insert(at, (place, self.upvalues.len()));
-            self.upvalues.push(Upvalue::Open { thread: self.running, place });
+            let upvalue = Upvalue::Open { coroutine: self.running.clone(), place };
+            open.insert(at, (place, self.heap.upvalues.add(upvalue)));
             at
         });
-        open[at].1
+        Rc::clone(&open[at].1)
     }
 
     pub(super) fn close_upvalues(&mut self, from: usize) {
         while let Some((place, id)) = self.thread.open_upvalues.pop_if(|(place, _)| *place >= from)
         {
-            self.upvalues[id] = Upvalue::Closed(self.thread.stack[place].clone());
+            self.heap.upvalues[&id] = Upvalue::Closed(self.thread.stack[place].clone());
         }
     }
 
-    pub(super) fn upvalue(&mut self, id: usize) -> &mut Value {
-        match self.upvalues[id] {
-            Upvalue::Closed(ref mut value) => value,
-            Upvalue::Open { thread, place } if thread == self.running => {
-                &mut self.thread.stack[place]
-            }
-            Upvalue::Open { thread, place } => &mut self.coroutines[thread].thread.stack[place],
-        }
+    pub(super) fn upvalue(&mut self, id: &Handle) -> &mut Value {
+        let (coroutine, place) = match &mut self.heap.upvalues[id] {
+            Upvalue::Closed(value) => return value,
+            Upvalue::Open { coroutine, place } => (&*coroutine, *place),
+        };
+        let thread = match coroutine {
+            _ if *coroutine == self.running => &mut self.thread,
+            Some(coroutine) => &mut self.heap.coroutines[coroutine].thread,
+            None => &mut self.main_thread,
+        };
+        &mut thread.stack[place]
     }
 }

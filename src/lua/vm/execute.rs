@@ -6,6 +6,7 @@
 use std::rc::Rc;
 
 use super::calls::{Callee, VALUE_STEPS};
+use super::operators::calculate;
 use super::{Error, Result, Vm, fail};
 use crate::code::{FIRST_CONSTANT, Instruction, op};
 use crate::value::{Closure, Value, Values};
@@ -106,8 +107,14 @@ impl Running<'_, '_> {
             op::SET_GLOBAL => {
                 self.vm.raw_set(self.vm.globals, self.constant(it.wide()), self.get(a))?
             }
-            op::SET_UPVALUE => *self.vm.upvalue(self.closure.upvalues[b]) = self.get(a),
+            op::SET_UPVALUE => *self.vm.upvalue(&self.closure.upvalues[b]) = self.get(a),
             op::SET_TABLE => self.vm.set_index(self.get(a), self.get(b), self.get(c))?,
+            op::ADD..=op::MODULO
+                if let (&Value::Number(left), &Value::Number(right)) =
+                    (self.operand(b), self.operand(c)) =>
+            {
+                self.set(a, Value::Number(calculate(it.op(), left, right)));
+            }
             op::JUMP => self.pc = it.target(self.pc),
             op::EQUAL..=op::LESS_OR_EQUAL => {
                 let holds = self.vm.compare(it.op(), &self.get(b), &self.get(c))?;
@@ -145,7 +152,7 @@ impl Running<'_, '_> {
                 self.pc += c;
                 Ok(Value::Bool(b != 0))
             }
-            op::GET_UPVALUE => Ok(self.vm.upvalue(self.closure.upvalues[b]).clone()),
+            op::GET_UPVALUE => Ok(self.vm.upvalue(&self.closure.upvalues[b]).clone()),
             op::GET_GLOBAL => self.vm.global(&self.closure.prototype.constants[it.wide()]),
             op::GET_TABLE => self.vm.index(self.get(b), &self.get(c)),
             op::NEW_TABLE => Ok(self.vm.new_table(Vec::new())?.into()),
@@ -268,7 +275,7 @@ impl Running<'_, '_> {
         let chunk = if chunk == 0 { self.fetch().0 as usize } else { chunk };
         let Value::Table(table) = self.get(a) else { return Ok(()) };
         for (key, value) in ((chunk - 1) * LIST_CHUNK + 1..).zip(values) {
-            self.vm.set_element(table, key, value)?;
+            self.vm.set_element(&table, key, value)?;
         }
         Ok(())
     }
@@ -278,7 +285,7 @@ impl Running<'_, '_> {
         let prototype = &self.closure.prototype.functions[function];
         let upvalues = prototype.upvalues.iter().map(|_| match self.fetch() {
             it if it.op() == op::MOVE => self.vm.open_upvalue(self.base + it.b()),
-            it => self.closure.upvalues[it.b()],
+            it => Rc::clone(&self.closure.upvalues[it.b()]),
         });
         let upvalues = upvalues.collect();
         self.vm.new_closure(prototype, upvalues)

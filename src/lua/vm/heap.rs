@@ -1,84 +1,29 @@
 //! Making strings and tables, and what they are charged.
-//!
-//! There is no collector: a run is short, and all that it made goes with it. Only the room of long strings is used
-//! again, or `text = text .. more` in a loop would be charged the square of what it holds.
 
 use std::rc::Rc;
 
 use super::{Result, Vm, fail};
-use crate::table::{ELEMENT_BYTES, TABLE_BYTES, Table};
+use crate::arena::Kind;
+use crate::table::{COLLECTED_TABLE_BYTES, ELEMENT_BYTES, TABLE_BYTES, Table};
 use crate::value::{TableId, Text, Value};
 use crate::{Abort, number};
 
-/// What one run may allocate. Part of what the log means, hence not a setting.
-pub const MEMORY_BYTES_MAX: usize = 256 << 20;
-/// What a string takes beside its bytes.
-const STRING_BYTES: usize = 32;
-const LONG_STRING_BYTES: usize = 128;
-
-#[derive(Default)]
-pub struct Memory {
-    held: usize,
-    long_strings: Vec<Text>,
-    /// Bytes of long strings that were made since the last look for unused ones.
-    made: usize,
-    /// Bytes that count as held, of long strings that are gone.
-    free: usize,
-}
-
-impl Memory {
-    /// How many bytes of a new long string fit where others were.
-    fn reuse(&mut self, bytes: usize) -> usize {
-        self.made = self.made.saturating_add(bytes);
-        if self.free < bytes && self.made / LONG_STRING_BYTES >= self.long_strings.len() {
-            let unused = self.long_strings.extract_if(.., |text| Rc::strong_count(text) == 1);
-            self.free += unused.map(|text| text.len()).sum::<usize>();
-            self.made = 0;
-        }
-        let reused = self.free.min(bytes);
-        self.free -= reused;
-        reused
-    }
-}
-
 impl Vm<'_> {
-    /// Charges memory until the run ends.
-    pub fn hold(&mut self, bytes: usize) -> Result<(), Abort> {
-        self.memory.held = self.memory.held.saturating_add(bytes);
-        if self.memory.held > MEMORY_BYTES_MAX { Err(Abort::Memory) } else { self.spend(bytes) }
-    }
-
-    /// How many bytes are held.
-    pub fn held(&self) -> usize {
-        self.memory.held
-    }
-
-    /// Gives back memory that was held.
-    pub fn release(&mut self, bytes: usize) {
-        self.memory.held -= bytes;
-    }
-
-    /// Makes a string of a known length, once that is paid for.
+    /// Makes a string of a known length, once that is paid for. `make` may use a buffer of the same length.
     pub fn make_string(&mut self, len: usize, make: impl FnOnce() -> Text) -> Result<Value, Abort> {
-        if len < LONG_STRING_BYTES {
-            self.hold(STRING_BYTES + len)?;
-            return Ok(Value::String(make()));
-        }
-        let reused = self.memory.reuse(len);
-        self.spend(reused / 4)?;
-        self.hold((len - reused).saturating_add(2 * STRING_BYTES))?;
-        let text = make();
-        self.memory.long_strings.push(Rc::clone(&text));
-        Ok(Value::String(text))
+        self.with_scratch(|vm| {
+            vm.reserve(len)?;
+            vm.new_string(len, make)
+        })
     }
 
     pub fn string(&mut self, bytes: impl AsRef<[u8]>) -> Result<Value, Abort> {
-        self.make_string(bytes.as_ref().len(), || bytes.as_ref().into())
+        self.new_string(bytes.as_ref().len(), || bytes.as_ref().into())
     }
 
     /// Adds to a string whose length is not known beforehand.
     pub fn append(&mut self, buffer: &mut Buffer, bytes: impl AsRef<[u8]>) -> Result<()> {
-        self.spend(5)?;
+        self.spend(self.rate(5, 15))?;
         self.hold(bytes.as_ref().len())?;
         buffer.0.extend_from_slice(bytes.as_ref());
         Ok(())
@@ -117,48 +62,64 @@ impl Vm<'_> {
     }
 
     pub fn new_table(&mut self, elements: Vec<Value>) -> Result<TableId, Abort> {
-        self.hold(TABLE_BYTES + elements.len() * ELEMENT_BYTES)?;
-        self.tables.push(Table::of(elements));
-        Ok(TableId(self.shared.tables.len() + self.tables.len() - 1))
+        self.allocate(
+            self.rate(TABLE_BYTES, COLLECTED_TABLE_BYTES) + elements.len() * ELEMENT_BYTES,
+        )?;
+        Ok(TableId(self.heap.tables.add(Table::of(elements))))
     }
 
-    pub fn table(&self, TableId(id): TableId) -> &Table {
-        let shared = &self.shared.tables;
-        shared.get(id).unwrap_or_else(|| &self.tables[id - shared.len()])
-    }
-
-    pub fn table_mut(&mut self, TableId(id): TableId) -> Result<&mut Table> {
-        match id.checked_sub(self.shared.tables.len()) {
-            Some(own) => Ok(&mut self.tables[own]),
-            None => fail("Attempt to modify a readonly table"),
+    #[inline]
+    pub fn table(&self, TableId(handle): &TableId) -> &Table {
+        match handle.kind {
+            Kind::Shared => &self.shared.tables[handle.id],
+            _ => &self.heap.tables[handle],
         }
     }
 
-    pub fn raw_get(&mut self, table: TableId, key: &Value) -> Result<Value, Abort> {
-        self.spend(lookup_steps(key))?;
+    pub fn table_mut(&mut self, TableId(handle): &TableId) -> Result<&mut Table> {
+        match handle.kind {
+            Kind::Shared => fail("Attempt to modify a readonly table"),
+            _ => Ok(&mut self.heap.tables[handle]),
+        }
+    }
+
+    /// Numbers are mostly places of the array; all else is hashed.
+    #[inline]
+    fn lookup_steps(&self, table: &TableId, key: &Value) -> usize {
+        let cached = if matches!(key, Value::Number(_)) { 35 } else { 80 + key.bytes() / 2 };
+        if self.is_calibrated && self.table(table).has_large_map() { cached + 150 } else { cached }
+    }
+
+    pub fn raw_get(&mut self, table: &TableId, key: &Value) -> Result<Value, Abort> {
+        self.spend(self.lookup_steps(table, key))?;
         Ok(self.table(table).get(key))
     }
 
-    pub fn raw_set(&mut self, table: TableId, key: Value, value: Value) -> Result<()> {
+    pub fn raw_set(&mut self, table: &TableId, key: Value, value: Value) -> Result<()> {
         match key {
             Value::Nil => return fail("table index is nil"),
             Value::Number(key) if key.is_nan() => return fail("table index is NaN"),
-            _ => self.spend(lookup_steps(&key))?,
+            _ => self.spend(self.lookup_steps(table, &key))?,
         }
-        let grown = self.table_mut(table)?.set(key, value);
-        Ok(self.hold(grown)?)
+        let may_compact = self.is_calibrated && !value.is_nil();
+        let table = self.table_mut(table)?;
+        if may_compact {
+            table.compact_before(&key);
+        }
+        let grown = table.set(key, value);
+        Ok(self.allocate(grown)?)
     }
 
     /// See [`Table::set_element`].
-    pub fn set_element(&mut self, table: TableId, key: usize, value: Value) -> Result<()> {
+    pub fn set_element(&mut self, table: &TableId, key: usize, value: Value) -> Result<()> {
         let grown = self.table_mut(table)?.set_element(key, value);
-        Ok(self.hold(grown)?)
+        Ok(self.allocate(grown)?)
     }
 
     /// The first entry of a table from a position on, which is moved behind it.
     pub fn next_entry(
         &mut self,
-        table: TableId,
+        table: &TableId,
         position: &mut usize,
     ) -> Result<Option<(Value, Value)>, Abort> {
         while *position < self.table(table).positions() {
@@ -170,11 +131,6 @@ impl Vm<'_> {
         }
         Ok(None)
     }
-}
-
-/// Numbers are mostly places of the array; all else is hashed.
-fn lookup_steps(key: &Value) -> usize {
-    if matches!(key, Value::Number(_)) { 35 } else { 80 + key.bytes() / 2 }
 }
 
 /// A string that is being put together; all of its bytes are paid for.

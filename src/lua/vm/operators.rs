@@ -9,11 +9,25 @@ use crate::value::{TableId, Text, Value, Values};
 /// So many tables may pass a key on to the next one.
 const CHAIN_MAX: usize = 100;
 
+/// An arithmetic operation on numbers.
+#[inline]
+pub(super) fn calculate(op: u32, a: f64, b: f64) -> f64 {
+    match op {
+        op::ADD => a + b,
+        op::SUBTRACT => a - b,
+        op::MULTIPLY => a * b,
+        op::DIVIDE => a / b,
+        op::MODULO => a - (a / b).floor() * b,
+        op::POWER => libm::pow(a, b),
+        _ => -a,
+    }
+}
+
 impl Vm<'_> {
-    pub fn metatable(&self, value: &Value) -> Option<TableId> {
+    pub fn metatable(&self, value: &Value) -> Option<&TableId> {
         match value {
-            Value::Table(table) => self.table(*table).metatable,
-            Value::String(_) => Some(self.shared.string_metatable),
+            Value::Table(table) => self.table(table).metatable.as_ref(),
+            Value::String(_) => Some(&self.shared.string_metatable),
             _ => None,
         }
     }
@@ -29,7 +43,7 @@ impl Vm<'_> {
     /// `object[key]`
     pub fn index(&mut self, mut object: Value, key: &Value) -> Result<Value> {
         for _ in 0..CHAIN_MAX {
-            if let Value::Table(table) = object {
+            if let Value::Table(table) = &object {
                 let value = self.raw_get(table, key)?;
                 if !value.is_nil() {
                     return Ok(value);
@@ -50,7 +64,9 @@ impl Vm<'_> {
     /// `object[key] = value`
     pub(super) fn set_index(&mut self, mut object: Value, key: Value, value: Value) -> Result<()> {
         for _ in 0..CHAIN_MAX {
-            let Value::Table(table) = object else { return Err(self.type_error("index", &object)) };
+            let Value::Table(table) = &object else {
+                return Err(self.type_error("index", &object));
+            };
             let handler = match self.metamethod(&object, "__newindex") {
                 Some(handler) if self.raw_get(table, &key)?.is_nil() => handler,
                 _ => return self.raw_set(table, key, value),
@@ -67,7 +83,7 @@ impl Vm<'_> {
         self.spend(10)?;
         match value {
             Value::String(text) => Ok(text.len().into()),
-            Value::Table(table) => Ok(self.table(*table).length().into()),
+            Value::Table(table) => Ok(self.table(table).length().into()),
             _ => Err(self.type_error("get length of", value)),
         }
     }
@@ -77,15 +93,10 @@ impl Vm<'_> {
         let (&Value::Number(a), &Value::Number(b)) = (left, right) else {
             return self.other_arithmetic(op, left, right);
         };
-        Ok(Value::Number(match op {
-            op::ADD => a + b,
-            op::SUBTRACT => a - b,
-            op::MULTIPLY => a * b,
-            op::DIVIDE => a / b,
-            op::MODULO => a - (a / b).floor() * b,
-            op::POWER => self.spend(60).map(|()| libm::pow(a, b))?,
-            _ => -a,
-        }))
+        if op == op::POWER {
+            self.spend(60)?;
+        }
+        Ok(Value::Number(calculate(op, a, b)))
     }
 
     #[inline(never)]
@@ -134,7 +145,8 @@ impl Vm<'_> {
         let order = match (left, right) {
             (Value::Number(a), Value::Number(b)) => a.partial_cmp(b),
             (Value::String(a), Value::String(b)) => {
-                self.spend(a.len().min(b.len()) / 8)?;
+                let common = a.len().min(b.len());
+                self.spend(self.rate(common / 8, common / 32))?;
                 Some(a.cmp(b))
             }
             _ => return self.compare_others(op, left, right),

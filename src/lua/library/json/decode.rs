@@ -10,7 +10,7 @@ use crate::vm::{Result, Vm, fail};
 pub fn decode(vm: &mut Vm<'_>, args: Args<'_>) -> Result<Values> {
     let [_] = args.values else { return args.bad(0, "expected 1 argument") };
     let text = args.text(vm, 0)?;
-    vm.spend(8 * text.len())?;
+    vm.spend(vm.rate(8, 2) * text.len())?;
     let mut decoder = Decoder { vm, rest: &text, len: text.len(), token: Token::End, start: 0 };
     decoder.advance()?;
     let value = decoder.value(1)?;
@@ -81,7 +81,7 @@ impl Decoder<'_, '_> {
             count += 1;
             let key = if end == b']' { count.into() } else { self.key()? };
             let value = self.value(depth + 1)?;
-            self.vm.raw_set(table, key, value)?;
+            self.vm.raw_set(&table, key, value)?;
         }
         Ok(table.into())
     }
@@ -111,6 +111,7 @@ impl Decoder<'_, '_> {
     }
 
     fn advance(&mut self) -> Result<()> {
+        self.vm.spend(self.vm.rate(0, 40))?;
         take_while(&mut self.rest, |byte| b" \t\r\n".contains(byte));
         self.start = self.position();
         self.token = match *self.rest {
@@ -157,6 +158,7 @@ impl Decoder<'_, '_> {
             }
             match unescape(self.rest) {
                 Ok((meant, rest)) => {
+                    self.vm.spend(self.vm.rate(0, 10))?;
                     text.extend(meant.encode_utf8(&mut [0; 4]).bytes());
                     self.rest = rest;
                 }

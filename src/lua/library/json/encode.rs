@@ -38,9 +38,9 @@ impl Encoder<'_, '_> {
             Value::Table(_) if depth > self.vm.settings.json.encode_depth.min(DEPTH_MAX) => {
                 fail(format!("Cannot serialise, excessive nesting ({depth})"))
             }
-            Value::Table(table) => match self.array_length(*table)? {
-                0 => self.object(*table, depth),
-                length => self.array(*table, length, depth),
+            Value::Table(table) => match self.array_length(table)? {
+                0 => self.object(table, depth),
+                length => self.array(table, length, depth),
             },
             other => refuse(other.type_name(), "type not supported"),
         }
@@ -72,7 +72,7 @@ impl Encoder<'_, '_> {
     }
 
     /// 0 for what is written as an object.
-    fn array_length(&mut self, table: TableId) -> Result<usize> {
+    fn array_length(&mut self, table: &TableId) -> Result<usize> {
         let (count, Some(length)) = array_shape(self.vm, table)? else { return Ok(0) };
         let Options { converts_sparse, sparse_ratio, sparse_safe, .. } = self.vm.settings.json;
         match sparse_ratio > 0 && length > sparse_safe.max(count * sparse_ratio) {
@@ -82,7 +82,7 @@ impl Encoder<'_, '_> {
         }
     }
 
-    fn array(&mut self, table: TableId, length: usize, depth: usize) -> Result<()> {
+    fn array(&mut self, table: &TableId, length: usize, depth: usize) -> Result<()> {
         for key in 1..=length {
             self.put(if key == 1 { "[" } else { "," })?;
             let element = self.vm.raw_get(table, &key.into())?;
@@ -91,7 +91,7 @@ impl Encoder<'_, '_> {
         self.put("]")
     }
 
-    fn object(&mut self, table: TableId, depth: usize) -> Result<()> {
+    fn object(&mut self, table: &TableId, depth: usize) -> Result<()> {
         self.put("{")?;
         let (mut position, mut separator) = (0, "");
         while let Some((key, value)) = self.vm.next_entry(table, &mut position)? {
