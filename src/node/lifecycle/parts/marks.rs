@@ -18,8 +18,8 @@ impl Parts {
     pub async fn heed_marks(&self, replica: &Replica) {
         let Some(barred) = Barred::by_marks(&replica.marked()) else { return };
         let (why, help) = (barred.why("this node"), barred.help());
-        tracing::error!(node = replica.identity.node, "{why}; it is out of service: {help}");
         replica.bar(barred);
+        tracing::error!(node = replica.identity.node, "{why}; it is out of service: {help}");
         self.close(replica).await;
     }
 
