@@ -11,6 +11,8 @@ use crate::history::{History, Kind, Recorder};
 use crate::workload::{ROWS, Row, Workload};
 use needs::needs;
 use std::net::{SocketAddr, TcpListener};
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net as unix;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -77,12 +79,17 @@ impl Drop for Server {
 }
 
 /// A port whose neighbours for HTTP and between nodes are free too.
+///
+/// All three are outside the ranges that the kernel and the server's integration tests use. An abstract socket reserves
+/// them until the process exits, because they look free while a server restarts.
 fn free_port() -> u16 {
     loop {
         let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        let port = 10_000 + port % 20_000;
+        let port = 10_000 + port % 997 * 2;
+        let name = unix::SocketAddr::from_abstract_name(format!("talus-test-{port}")).unwrap();
+        let is_reserved = unix::UnixDatagram::bind_addr(&name).map(std::mem::forget).is_ok();
         let free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
-        if free(port) && free(port + 1) && free(port + 10_000) {
+        if is_reserved && free(port) && free(port + 1) && free(port + 10_000) {
             return port;
         }
     }

@@ -60,6 +60,7 @@ async fn a_killed_leader_is_replaced_in_time() {
     let back = disk.start(Options::default()).await;
     back.consensus.wait_recovered(LONG).await.expect("recovers");
     eventually("the restarted node", || back.items().len() == 101).await;
+    eventually("the surviving node", || nodes[0].items().len() == 101).await;
     assert_eq!(back.items(), nodes[0].items());
 }
 
@@ -141,7 +142,9 @@ async fn a_follower_that_has_everything_reads_after_a_restart() {
     nodes[position].write("x").await.expect("written");
     let follower = nodes.remove((position + 1) % 3);
     eventually("the write", || follower.items().len() == 1).await;
-    let (list, applied) = (follower.list.clone(), follower.consensus.applied());
+    // The item is visible before its index is published.
+    let applied = follower.consensus.read_index().await.expect("a barrier");
+    let list = follower.list.clone();
     let back = follower.kill().start_with(list, CLUSTER, Options::default()).await;
     assert_eq!(back.consensus.read_index().await, Ok(applied));
     assert_eq!(back.items().len(), 1, "nothing is applied twice");

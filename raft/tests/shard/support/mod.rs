@@ -17,7 +17,7 @@ use raft::{
     ShardId, Speakers, Starts, WriteError,
 };
 use tempfile::TempDir;
-use tokio::net::TcpListener;
+use tokio::net::TcpSocket;
 use tokio::runtime::Runtime;
 
 use list::{List, Shared};
@@ -34,6 +34,7 @@ pub struct Disk {
     pub advertised: SocketAddr,
     pub dir: TempDir,
     pub starts: Starts,
+    _port: TcpSocket,
 }
 
 /// A running node.
@@ -54,13 +55,21 @@ pub fn info(address: SocketAddr) -> Node {
     Node { rpc: address.to_string(), ..Node::default() }
 }
 
+/// Binds without listening: connections are refused, the kernel gives the port to no other test, and a node can still
+/// listen on it. Fails while a node listens.
+fn reserve(address: SocketAddr) -> std::io::Result<TcpSocket> {
+    let socket = TcpSocket::new_v4()?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    Ok(socket)
+}
+
 impl Disk {
     pub async fn new(id: NodeId) -> Self {
-        // The port is free again until the node starts; nothing else in the test takes it.
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("binds");
-        let address = listener.local_addr().expect("bound");
+        let port = reserve(([127, 0, 0, 1], 0).into()).expect("binds");
+        let address = port.local_addr().expect("bound");
         let dir = tempfile::tempdir().expect("creates");
-        Self { id, address, advertised: address, dir, starts: Starts::default() }
+        Self { id, address, advertised: address, dir, starts: Starts::default(), _port: port }
     }
 
     /// From now on others are to reach it by a proxy.
@@ -117,6 +126,7 @@ impl Disk {
         service.register(consensus.clone());
         let server = raft::server().add_service(service.server(peers.message_bytes_max()));
         let address = self.address;
+        eventually("the previous listener to close", || reserve(address).is_ok()).await;
         runtime.spawn(async move { server.serve(address).await.expect("serves") });
         let (disk, runtime) = (Arc::new(self), Some(runtime));
         TestNode { disk, consensus, list, fault, disk_hangs, wal, runtime }
@@ -200,6 +210,7 @@ pub async fn leader(nodes: &[TestNode]) -> usize {
         let leads = |node: &TestNode| {
             let status = node.consensus.status();
             status.is_leader()
+                && status.applied >= status.last_log
                 && nodes.iter().all(|other| other.consensus.status().leader == Some(node.id()))
         };
         nodes.iter().position(leads)
