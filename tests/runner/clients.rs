@@ -11,6 +11,7 @@ use super::render::{ordered, render};
 use super::run::Mode;
 use super::script::{Action, Step};
 use super::target::{Link, Target};
+use crate::processes::{flat, until};
 
 /// The word of a request that stands for the last string that was a reply.
 const LAST_REPLY: &[u8] = b"<reply>";
@@ -41,6 +42,13 @@ impl Clients {
             Action::Remark => None,
             Action::Advance(time) => {
                 target.advance(*time);
+                None
+            }
+            Action::Await(line) => {
+                let mut connection = Connection::new(target.connect(0).unwrap());
+                until(line, || {
+                    flat(&connection.request(&["INFO"]).unwrap()).lines().any(|it| it == line)
+                });
                 None
             }
             Action::Request { client, args, unordered } => {

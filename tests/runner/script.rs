@@ -22,6 +22,7 @@
 //! a<                     the next reply or push of a client
 //! => "PING\r\n"          bytes as they are
 //! advance 10ms           waits
+//! await loading:0        waits until INFO has this line
 //! ```
 //!
 //! In a request, the word `<reply>` stands for the last string that was a reply, to any client.
@@ -68,6 +69,7 @@ pub struct Step {
 pub enum Action {
     Remark,
     Advance(Duration),
+    Await(String),
     Request { client: char, args: Vec<Vec<u8>>, unordered: bool },
     Send { client: char, args: Vec<Vec<u8>> },
     Raw { client: char, bytes: Vec<u8> },
@@ -193,6 +195,9 @@ impl Action {
         }
         if let Some(time) = line.strip_prefix("advance ") {
             return parse_time(time).map(Self::Advance).map(Some).ok_or("no time".to_owned());
+        }
+        if let Some(field) = line.strip_prefix("await ") {
+            return Ok(Some(Self::Await(field.to_owned())));
         }
         let Some((client, mark, rest)) = split_prompt(line) else { return Ok(None) };
         let words = || {
