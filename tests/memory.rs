@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::processes::{Node, PATIENCE};
+use crate::processes::{Node, PATIENCE, until};
 use needs::needs;
 use resp::Reply;
 
@@ -116,6 +116,7 @@ fn a_node_in_a_small_group_takes_more_than_fits() {
     // What is in the log is applied again.
     node.kill();
     node.restart();
+    until("the log to be replayed", || !node.ask(&["DBSIZE"]).is_error());
     let firsts: Vec<String> = (0..CLIENTS).map(|client| key(client, 0, 0)).collect();
     let exist = [vec!["EXISTS"], firsts.iter().map(String::as_str).collect()].concat();
     assert_eq!(node.ask(&exist), Reply::Integer(CLIENTS.into()));

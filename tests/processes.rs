@@ -369,7 +369,7 @@ impl Cluster {
         for _ in 1..voters {
             cluster.join(args);
         }
-        cluster.wait_for("all to vote", |c| c.voters() == voters);
+        cluster.await_voters(voters);
         cluster
     }
 
@@ -383,7 +383,7 @@ impl Cluster {
             cluster.nodes[number].run_as(program.into());
             cluster.nodes[number].restart();
         }
-        cluster.wait_for("all to vote", |c| c.voters() == voters);
+        cluster.await_voters(voters);
         cluster
     }
 
@@ -394,7 +394,7 @@ impl Cluster {
         let args = [&["--join", join.as_str()], args].concat();
         let mut cluster = Self { nodes: vec![founder], dir: tempfile::tempdir().unwrap() };
         cluster.nodes.extend(dirs[1..].iter().map(|dir| Node::start_in(dir.clone(), &args)));
-        cluster.wait_for("all to vote", |c| c.voters() == dirs.len());
+        cluster.await_voters(dirs.len());
         cluster
     }
 
@@ -421,9 +421,33 @@ impl Cluster {
         self.nodes.iter().map(Node::address).collect()
     }
 
-    /// Waits until every member is there and follows.
+    /// Waits until the cluster is healthy, all members have probed each other and every running node is ready.
+    ///
+    /// Health alone is one node's view, which can still name a leader that has since restarted.
+    #[track_caller]
     pub fn await_health(&self) {
-        self.wait_for("health", |c| c.status().is_some_and(|s| s["health"] == "healthy"));
+        self.wait_for("health", |c| {
+            c.status().is_some_and(|s| s["health"] == "healthy" && has_converged(&s, 0))
+                && c.nodes.iter().filter(|n| n.runs()).all(Node::is_ready)
+        });
+    }
+
+    /// Waits until there are `count` voters and every member knows them. All members must be running.
+    #[track_caller]
+    pub fn await_voters(&self, count: usize) {
+        self.wait_for("all to vote", |c| c.voters() == count);
+        self.await_convergence();
+    }
+
+    /// Waits until every member has applied the first node's current log and has probed its peers.
+    ///
+    /// A leader reports a membership change when it appends it, before the other members receive it.
+    #[track_caller]
+    pub fn await_convergence(&self) {
+        let index = self.nodes[0].metric("talus_raft_last_log_index").unwrap() as u64;
+        self.wait_for("the members to converge", |c| {
+            c.status().is_some_and(|s| has_converged(&s, index))
+        });
     }
 
     /// Waits until no node takes another for down.
@@ -446,7 +470,16 @@ impl Cluster {
 
     /// The place in `nodes` of the leader.
     pub fn leader(&self) -> Option<usize> {
-        let status = self.status()?;
+        self.leader_in(&self.status()?)
+    }
+
+    /// Whether any node already knows a running leader.
+    pub fn has_leader(&self) -> bool {
+        let mut views = self.nodes.iter().filter(|n| n.runs()).filter_map(Node::status);
+        views.any(|status| self.leader_in(&status).is_some())
+    }
+
+    fn leader_in(&self, status: &serde_json::Value) -> Option<usize> {
         let leader = status["leader"].as_u64()?;
         let members = status["members"].as_array()?;
         let address = members.iter().find(|m| m["id"] == leader)?["resp"].as_str()?;
@@ -472,10 +505,14 @@ impl Cluster {
         until(what, || holds(self))
     }
 
-    /// Waits for a leader.
+    /// Waits for a leader that confirms its role.
     pub fn await_leader(&self) -> usize {
         let found = std::cell::Cell::new(0);
-        self.wait_for("a leader", |it| it.leader().inspect(|at| found.set(*at)).is_some());
+        let confirms =
+            |at: usize| self.nodes[at].status().is_some_and(|s| s["leader"] == s["node"]);
+        self.wait_for("a leader", |it| {
+            it.leader().inspect(|at| found.set(*at)).is_some_and(confirms)
+        });
         found.get()
     }
 
@@ -494,6 +531,14 @@ impl Cluster {
             replicas.all(|replica| replica["digest"].is_string())
         });
     }
+}
+
+/// Whether every member in a `/v1/cluster` response has applied `index` and has had its probes answered.
+fn has_converged(status: &serde_json::Value, index: u64) -> bool {
+    status["members"].as_array().unwrap().iter().all(|member| {
+        member["applied"].as_u64() >= Some(index)
+            && member["unheard"].as_array().is_none_or(Vec::is_empty)
+    })
 }
 
 /// A free port whose companions for HTTP and gRPC are free too. All are below those that the kernel

@@ -23,7 +23,7 @@ fn add_with_clock(cluster: &mut Cluster, args: &[&str]) -> impl Fn(i64) + use<> 
     file.set_len(24).unwrap();
     let first = format!("export LD_PRELOAD={} JEPSEN_CLOCK={}", library.display(), path.display());
     cluster.nodes.push(Node::start_after(&first, cluster.dir(), args));
-    cluster.wait_for("its vote", |c| c.voters() == c.nodes.len());
+    cluster.await_voters(cluster.nodes.len());
     move |nanoseconds| file.write_all_at(&nanoseconds.to_ne_bytes(), 0).unwrap()
 }
 

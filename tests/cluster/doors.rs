@@ -137,6 +137,7 @@ fn sentinel_names_the_next_leader_and_announces_it() {
     converse(&mut sentinel, &[("SENTINEL FAILOVER mymaster", "OK")]);
     let named =
         |cluster: &Cluster| cluster.nodes[2].say("SENTINEL GET-MASTER-ADDR-BY-NAME mymaster");
+    cluster.wait_for("the failover", |it| (0..2).any(|node| at(it, node) == named(it)));
     let dead = (0..2).find(|node| at(&cluster, *node) == named(&cluster)).unwrap();
     cluster.nodes[dead].kill();
     cluster

@@ -51,7 +51,7 @@ fn a_leader_that_is_told_to_stop_hands_over() {
         let load = Load::start(&others, name);
         load.await_writes(50);
         assert_eq!(cluster.nodes[leader].stop(), Some(0));
-        assert!(cluster.leader().is_some(), "it went before somebody else led");
+        assert!(cluster.has_leader(), "it went before somebody else led");
         load.await_writes(50);
         let tallies = load.stop();
         for tally in &tallies {

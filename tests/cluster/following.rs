@@ -236,6 +236,7 @@ fn a_cut_over_from_a_replica_waits_for_what_only_its_master_has() {
     let program = redis();
     let (master, cluster) = (Source::start(&program, ""), Cluster::start(1));
     let replica = Source::start(&program, &format!("--replicaof 127.0.0.1 {}", master.port));
+    until("the Redis replica", || replica.say("INFO replication").contains("link_status:up"));
     let node = &cluster.nodes[0];
     expect(node, &format!("migrate start {}", replica.url()), 0, &[]);
     await_no_lag(node);

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use resp::Reply;
 
+use super::finalize::await_output;
 use super::quorum::readiness;
 use crate::processes::{Cluster, Node};
 
@@ -39,6 +40,7 @@ fn warnings(node: &Node) -> String {
 /// Fails unless the node has said so once at the level of errors, and has no part in the cluster.
 fn assert_refused(cluster: &Cluster, refused: &Node) {
     cluster.wait_for("it to know", |_| is_superseded(refused));
+    cluster.wait_for("the log line", |_| refused.log().contains("another process has used"));
     let (code, text) = refused.cli(&["status"]);
     assert_eq!(code, 3, "{text}");
     assert!(text.contains("was refused by its cluster") && text.contains("--join"), "{text}");
@@ -86,8 +88,7 @@ fn an_original_that_comes_back_after_its_copy_is_refused() {
         let there = |c: &Cluster| c.nodes[node].ask(&["GET", "acked"]) == Reply::bulk("yes");
         cluster.wait_for("what was acknowledged", there);
     }
-    let status = cluster.nodes[0].cli(&["status"]);
-    assert!(status.1.contains("refused"), "{}", status.1);
+    await_output(&cluster.nodes[0], &["status"], "refused");
     // As the warning says.
     cluster.wait_for("the alarm", |c| warnings(&c.nodes[2]).contains("two data directories"));
     let (code, text) = cluster.nodes[0].cli(&["remove", &id]);

@@ -13,7 +13,7 @@ use resp::Reply;
 use rustix::process::{Signal, kill_process};
 use talus::commands::FEATURE_LEVEL;
 
-use crate::load::{Counting, Load, assert_found};
+use crate::load::{Counting, Load, assert_found, await_progress};
 use crate::processes::{Cluster, Node, PATIENCE, cli_at, free_port};
 
 fn ask(node: &Node, request: JoinRequest) -> JoinReply {
@@ -125,7 +125,8 @@ fn a_node_sent_to_one_who_leads_no_more_asks_again() {
     let right = String::from_utf8(right.to_vec()).unwrap();
     let (address, asked) = outdated_member(right, wrong.to_string(), 3);
     cluster.nodes.push(Node::start(cluster.dir(), &["--join", &address]));
-    assert_eq!(asked.load(Ordering::Relaxed), 4);
+    // A node keeps asking its seed until it has probed every voter.
+    assert!(asked.load(Ordering::Relaxed) >= 4);
     cluster.wait_for("its vote", |c| c.voters() == 3);
 }
 
@@ -135,16 +136,22 @@ fn nodes_join_while_leadership_moves() {
     let counting = Counting::start(&cluster.addresses(), "counter");
     let ids: Vec<String> = (0..3).map(|node| cluster.id(node).to_string()).collect();
     let (port, stop) = (cluster.nodes[0].port, Arc::new(AtomicBool::new(false)));
-    let stopped = Arc::clone(&stop);
+    let moves = Arc::new([AtomicUsize::new(0)]);
+    let (stopped, moved) = (Arc::clone(&stop), Arc::clone(&moves));
     let mover = std::thread::spawn(move || {
         let to = ids.iter().cycle().take_while(|_| !stopped.load(Ordering::Relaxed));
-        to.filter(|to| cli_at(port, &["transfer", to]).0 == 0).count()
+        for _ in to.filter(|to| cli_at(port, &["transfer", to]).0 == 0) {
+            moved[0].fetch_add(1, Ordering::Relaxed);
+        }
     });
-    (0..3).for_each(|_| cluster.join(&[]));
+    await_progress(&*moves, 1);
+    for _ in 0..3 {
+        cluster.join(&[]);
+        await_progress(&*moves, 1);
+    }
     cluster.wait_for("six voters", |c| (c.voters(), c.members()) == (6, 6));
     stop.store(true, Ordering::Relaxed);
-    let moved = mover.join().unwrap();
-    assert!(moved > 3, "leadership moved {moved} times only");
+    mover.join().unwrap();
     let counted = counting.stop().to_string();
     assert_eq!(cluster.nodes[5].ask(&["GET", "counter"]), Reply::bulk(counted));
     cluster.assert_equal_digests();
@@ -237,6 +244,7 @@ fn a_node_whose_address_answers_as_another_waits_until_that_is_gone() {
     let mut cluster = Cluster::start(1);
     cluster.join(&["--replica"]);
     cluster.wait_for("it to follow", |c| c.nodes[0].info("connected_slaves") == "1");
+    cluster.await_convergence();
     let dir = cluster.dir().join("fresh");
     let (id, join) = (cluster.id(1), cluster.nodes[0].address());
     let replica = cluster.nodes.pop().unwrap();

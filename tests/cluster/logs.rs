@@ -10,8 +10,10 @@ use crate::processes::{Cluster, Node};
 fn a_dead_leader_takes_a_few_lines() {
     let mut cluster = Cluster::start(3);
     let mut dead = cluster.nodes.remove(cluster.await_leader());
+    let before = Vec::from_iter(cluster.nodes.iter().map(|node| node.log().lines().count()));
     dead.kill();
-    let leader = &cluster.nodes[cluster.await_leader()];
+    let at = cluster.await_leader();
+    let leader = &cluster.nodes[at];
     let says = |text: String| cluster.wait_for(&text, |_| leader.log().contains(&text));
     says(format!("at {} leads in term", leader.address()));
     says(format!(
@@ -19,7 +21,7 @@ fn a_dead_leader_takes_a_few_lines() {
         dead.address()
     ));
     std::thread::sleep(Duration::from_secs(2));
-    assert!(leader.log().lines().count() < 16, "{}", leader.log());
+    assert!(leader.log().lines().count() - before[at] < 10, "{}", leader.log());
     dead.restart();
     says(format!("at {} answers again (3 of 3 voters reachable, can lose 1)", dead.address()));
 }

@@ -152,7 +152,7 @@ fn a_learner_that_is_waited_for_holds_nobody_up() {
     let to = (leader + 1) % 3;
     done(&cluster, &["transfer", &cluster.id(to).to_string()]);
     assert_eq!(cluster.nodes[to].stop(), Some(0));
-    assert!(cluster.leader().is_some(), "it went before somebody else led");
+    assert!(cluster.has_leader(), "it went before somebody else led");
     drop(cluster);
     assert_ne!(promotion.join().unwrap().0, 0, "nobody has caught up");
 }

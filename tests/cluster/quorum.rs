@@ -77,6 +77,7 @@ fn isolate(
     assert_eq!(code, 2, "status: {text}");
     to_others(cluster, alone, mend);
     cluster.wait_for("writes", |c| c.nodes[alone].ask(&["SET", name, "x"]) == Reply::OK);
+    cluster.await_health();
     // A node that has just come back lags, and says so to readers.
     let reads = |node: &Node| !node.ask(&["GET", "k"]).is_error();
     cluster.wait_for("all to read", |c| c.nodes.iter().all(reads));

@@ -50,6 +50,12 @@ impl RedisCluster {
             ok(replica, &format!("CLUSTER REPLICATE {master}"));
         }
         (0..replicas).for_each(|shard| cluster.await_replica(shard));
+        // Roles spread by gossip. Until then, a replica is listed as a master without slots.
+        for node in &cluster.masters {
+            until("the replicas to be listed", || {
+                node.say("CLUSTER NODES").matches("slave").count() == replicas
+            });
+        }
         cluster
     }
 

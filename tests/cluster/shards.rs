@@ -41,6 +41,8 @@ pub fn await_votes(cluster: &Cluster) {
     let votes = |member: &&Value| member["role"] == "voter" || member["role"] == "leader";
     let voters = |status: Value| status["members"].as_array().unwrap().iter().filter(votes).count();
     cluster.wait_for("votes", |it| voters(it.nodes[0].get("/v1/cluster")) == it.nodes.len());
+    cluster.wait_for("one voter set", |it| it.nodes[0].info("raft_voters_changing") == "0");
+    cluster.await_convergence();
 }
 
 /// Until there are so many shards, and nothing is left to do.
@@ -356,7 +358,7 @@ fn deadlines_watches_sessions_scripts_and_users_outlast_a_split() {
     node.expect(&["split", "--shards", "4"], 0, &[]);
     play(&mut calm, "MULTI → OK \n SET a 1 → QUEUED \n EXEC → OK");
     play(&mut disturbed, "MULTI → OK \n SET d 2 → QUEUED \n EXEC → Null");
-    assert!(node.say("TTL d").starts_with('4'));
+    assert!(matches!(node.ask(&["TTL", "d"]), Reply::Integer(4000..=5000)));
     assert_eq!(node.say(&format!("EVALSHA {sha} 1 c")), "1");
     let mut again = node.client().unwrap();
     say(&mut again, &format!("CLIENT SESSION {session}"));

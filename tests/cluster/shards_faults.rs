@@ -97,17 +97,22 @@ fn a_node_has_metrics_of_its_replicas_and_of_what_its_clients_ask() {
 
 #[test]
 fn a_new_cluster_is_degraded_until_its_shards_have_their_voters_and_moves_keep_to_their_rate() {
-    let mut cluster = Cluster::start_with(1, &[&["--shards", "2"], &SLOW[..]].concat());
+    // The lower rate keeps the move going until the degraded state has been checked.
+    let args = [["--shards=2", "--set=shards.move_bytes_per_s=256kb"], SLOW].concat();
+    let mut cluster = Cluster::start_with(1, &args);
     await_steady(&cluster, 2);
     fill(&cluster.nodes[0]);
-    let begun = Instant::now();
     cluster.join(&SLOW);
     await_votes(&cluster);
     let founder = &cluster.nodes[0];
     founder.expect(&["health"], 1, &["degraded", "of the shards short of voters"]);
     assert!(warnings(founder).contains("fewer voters"));
+    let begun = Instant::now();
+    let received = cluster.nodes[1].metric("talus_replication_input_bytes_total").unwrap();
+    let remaining = SNAPSHOT_MIN.saturating_sub(Duration::from_secs_f64(received / 1e6));
+    assert_eq!(founder.say("CONFIG SET shards.move_bytes_per_s 0"), "OK");
     cluster.wait_for("a vote", |it| of_shard(&it.nodes[1], "votes", 0) == Some(1.0));
-    assert!(begun.elapsed() > SNAPSHOT_MIN, "the move took {:?}", begun.elapsed());
+    assert!(begun.elapsed() > remaining, "the move took {:?}", begun.elapsed());
     cluster.await_health();
     assert!([0, 8192].iter().all(|first| of_shard(founder, "voters", *first) == Some(2.0)));
     assert!(!warnings(founder).contains("fewer voters"));
@@ -483,9 +488,13 @@ fn a_balance_that_is_paused_ends_its_move_and_begins_no_other() {
     await_votes(&cluster);
     let node = &cluster.nodes[0];
     let view = || node.get("/v1/shards");
+    // The first move must last until the balance is paused.
+    fill_with(node, (0..128).map(|it| it.to_string()));
+    assert_eq!(node.say("CONFIG SET shards.move_bytes_per_s 64kb"), "OK");
     node.expect(&["balance", "--start", "--no-wait"], 0, &[]);
     cluster.wait_for("a move", |_| !view()["moving"].is_null());
-    node.expect(&["balance", "--pause"], 0, &[]);
+    node.expect(&["balance", "--pause", "--no-wait"], 0, &[]);
+    assert_eq!(node.say("CONFIG SET shards.move_bytes_per_s 0"), "OK");
     await_steady(&cluster, 8);
     let left = view()["moves"].as_array().unwrap().len();
     assert!((1..4).contains(&left), "{left} of four moves are left");

@@ -18,7 +18,7 @@ pub const OPTIONS: [&str; 8] = [
     "--set",
     "raft.log_segment_bytes=4mb",
     "--set",
-    "raft.snapshot_bytes_per_s=3mb",
+    "raft.snapshot_bytes_per_s=1500kb",
 ];
 const VALUE_BYTES: usize = 8 << 10;
 const VALUES: usize = 1200;
@@ -119,7 +119,7 @@ fn a_new_voter_that_is_killed_resumes_its_snapshot() {
     let load = load(&cluster);
     cluster.join(&OPTIONS);
     let mut before = Vec::new();
-    for (cut, tenths) in [(1, 3), (2, 6)] {
+    for (cut, tenths) in [(1, 2), (2, 4)] {
         await_arrival(&cluster, 3, tenths);
         assert_eq!(shown(&cluster.nodes[3], "filled:0"), None, "half a snapshot is read");
         assert_eq!(cluster.voters(), 3, "it votes, and has nothing");
@@ -176,7 +176,7 @@ fn a_voter_that_was_away_for_too_long_never_shows_a_mixture() {
     let purged = |c: &Cluster| c.nodes[leader].number("raft_purged_index") > last;
     cluster.wait_for("a purge of what it lacks", purged);
     let load = load(&cluster);
-    for tenths in [3, 6] {
+    for tenths in [2, 4] {
         cluster.nodes[away].restart();
         await_arrival(&cluster, away, tenths);
         let reply = shown(&cluster.nodes[away], "k");

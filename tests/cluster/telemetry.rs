@@ -45,30 +45,31 @@ fn info_metrics_and_stats_agree() {
         let series = format!("talus_big_key_{unit}{{type=\"{kind}\",rank=\"1\"}}");
         assert_eq!(node.metric(&series), Some(size as f64));
     }
+    // The log syncs its commit index some time after the last write, which changes the fsync figures once more.
     for path in ["write", "read"] {
-        for stage in stats[format!("{path}_stages")].as_array().unwrap() {
-            assert_stage_agrees(node, path, stage);
-        }
+        cluster.wait_for(&format!("the {path} stages to agree"), |_| {
+            let stages = own_stats(node)[format!("{path}_stages")].take();
+            stages.as_array().unwrap().iter().all(|stage| stage_agrees(node, path, stage))
+        });
     }
     let listed = talus::server::metric_catalog();
     assert!(listed.iter().any(|family| family.full_name() == "talus_log_syncs_total"));
-    assert_eq!(node.metric("talus_log_syncs_total"), Some(node.number("log_syncs") as f64));
+    cluster.wait_for("the sync counts to agree", |_| {
+        node.metric("talus_log_syncs_total") == Some(node.number("log_syncs") as f64)
+    });
 }
 
-fn assert_stage_agrees(node: &Node, path: &str, stage: &Value) {
+fn stage_agrees(node: &Node, path: &str, stage: &Value) -> bool {
     let name = stage["name"].as_str().unwrap();
     let [count, mean, p50, p99] =
         ["count", "mean_us", "p50_us", "p99_us"].map(|it| stage["all"][it].as_f64().unwrap());
     assert!(count > 0.0, "{path}: {stage}");
     let line = node.info(&format!("latency_{path}_{name}_usec"));
-    assert!(
-        line.starts_with(&format!("count={count},p50={p50:.1},p99={p99:.1},")),
-        "{line} {stage}"
-    );
     let metric =
         |part| node.metric(&format!("talus_{path}_stage_seconds_{part}{{stage=\"{name}\"}}"));
-    assert_eq!(metric("count"), Some(count));
-    assert!((metric("sum").unwrap() * 1e6 - mean * count).abs() < 1.0, "{stage}");
+    line.starts_with(&format!("count={count},p50={p50:.1},p99={p99:.1},"))
+        && metric("count") == Some(count)
+        && (metric("sum").unwrap() * 1e6 - mean * count).abs() < 1.0
 }
 
 #[test]

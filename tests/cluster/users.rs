@@ -159,7 +159,7 @@ fn users_outlast_a_crash_and_come_with_a_snapshot() {
     let info = |node: &Node| format!("{:?}", ask(&mut log_in(node, "u"), "INFO raft"));
     cluster.wait_for("a purge", |it| !info(&it.nodes[0]).contains("raft_purged_index:0"));
     cluster.join(&["--set=node.peer_user=u", "--set=node.peer_password=geheim"]);
-    cluster.wait_for("its vote", |it| it.voters() == 2);
+    cluster.await_voters(2);
     assert_eq!(ask(&mut log_in(&cluster.nodes[1], "u"), "ACL LIST"), users);
     // Also without a quorum.
     cluster.nodes.iter_mut().for_each(Node::kill);

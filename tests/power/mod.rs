@@ -76,6 +76,8 @@ impl Machines {
         [victims, away].concat().iter().for_each(|node| self.cluster.nodes[*node].restart());
         self.cluster.await_leader();
         self.take_in(name, work);
+        self.cluster.await_health();
+        self.cluster.await_convergence();
         self.assert_kept();
     }
 
