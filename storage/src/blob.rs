@@ -11,6 +11,7 @@ use std::ops::Range;
 use crate::STRING_BYTES_MAX;
 use crate::error::{Error, Result};
 use crate::header::{Body, Encoding, Entry, Header, Kind};
+use crate::json::Branch;
 use crate::options::INLINE_BYTES_MAX;
 use crate::row::Row;
 use crate::steps::{self, RowId};
@@ -68,6 +69,7 @@ impl Blob {
                 Place::Occupied(place) => place.into_mut(),
                 Place::Vacant(place) => {
                     view.steps().spend(steps::written(CHUNK))?;
+                    view.steps().reserve(CHUNK)?;
                     place.insert(stored_part(
                         view,
                         self.stored.as_ref(),
@@ -119,9 +121,14 @@ fn stored_part(
 }
 
 impl View<'_> {
-    /// A blob of which nothing is read yet.
+    /// A blob of which nothing is read yet. A JSON document that is stored as branches is not a blob.
     pub fn blob(&self, key: &[u8], kind: Kind) -> Result<Option<Blob>> {
         let found = self.entry_of_kind(key, kind)?;
+        if let Some((row, entry)) = &found
+            && Branch::root(row, entry)?.is_some()
+        {
+            return Err(Error::WrongType);
+        }
         Ok(found.map(|it| Blob { size: it.1.header.size, stored: Some(it), ..Blob::new(kind) }))
     }
 }
@@ -148,7 +155,7 @@ impl Txn<'_> {
         self.put_parts(&found, self.blob_header(&found, blob.kind, blob.size)?, chunks)
     }
 
-    fn blob_header(&self, found: &Found, kind: Kind, size: u64) -> Result<Header> {
+    pub(crate) fn blob_header(&self, found: &Found, kind: Kind, size: u64) -> Result<Header> {
         let old = found.entry().map(|entry| entry.header);
         if old.is_some_and(|old| old.kind != kind) {
             return Err(Error::WrongType);

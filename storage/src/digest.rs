@@ -18,6 +18,7 @@ use crate::collections::Collection;
 use crate::core::Core;
 use crate::error::{Fault, Result};
 use crate::header::{Body, Entry, Kind};
+use crate::json::Branch;
 use crate::layout::{CHUNK_BYTES, Home, KEYSPACE_TAG, RowKey, key_in, space_in};
 use crate::row::{Column, Row};
 use crate::slot::SLOTS;
@@ -220,6 +221,9 @@ impl Hash {
         // Only then: versions that know no fences are to come to the same digest.
         if header.fence != 0 {
             self.number(header.fence);
+        }
+        if let Some((root, _)) = Branch::root(row, entry)? {
+            return root.write_text(view, &mut |text| self.0.update(text));
         }
         match entry.body {
             _ if !header.kind.is_bytes() => self.elements(view, row, entry)?,

@@ -29,3 +29,22 @@ fn they_are_written_at_a_follower_and_outlive_the_leader() {
     );
     cluster.assert_equal_digests();
 }
+
+#[test]
+fn a_document_grows_beyond_the_budget_and_survives_a_restart() {
+    let mut cluster = Cluster::start_with(3, &["--set", "limits.request_steps_max=5000000"]);
+    let leader = cluster.await_leader();
+    let (node, row) = (&cluster.nodes[leader], format!("[{}]", ["1"; 2000].join(",")));
+    assert_eq!(node.ask(&["JSON.SET", "doc", "$", "[]"]), Reply::OK);
+    for len in 1..=40 {
+        assert_eq!(node.ask(&["JSON.ARRAPPEND", "doc", ".", &row]), Reply::Integer(len));
+    }
+    assert_eq!(node.ask(&["JSON.NUMINCRBY", "doc", "$[20][900]", "99"]), Reply::bulk("[100]"));
+
+    cluster.nodes[leader].kill();
+    cluster.nodes[leader].restart();
+    cluster.await_health();
+    let reply = cluster.nodes[leader].ask(&["JSON.GET", "doc", "$[20][899:901]"]);
+    assert_eq!(reply, Reply::bulk("[1,100]"));
+    cluster.assert_equal_digests();
+}

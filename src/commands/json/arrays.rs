@@ -1,13 +1,18 @@
 //! Changes of arrays: JSON.ARRAPPEND, JSON.ARRINSERT, JSON.ARRPOP and JSON.ARRTRIM.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use resp::{Reply, ReplyError};
+use storage::json::{BranchMut, Node, Shape};
 use storage::{Steps, Txn};
 
+use super::compact::parse_opaque;
+use super::cost::allocated;
 use super::document::Target;
-use super::parse::parse;
 use super::print::print;
 use super::select::{absolute, clamped};
+use super::slot::{Slot, child_text};
 use super::value::Value;
 use crate::errors::refuse;
 use crate::{Args, Parse, Result, Write};
@@ -38,15 +43,13 @@ impl<const HAS_INDEX: bool> Write for Insert<HAS_INDEX> {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
         let steps = txn.steps();
         let values =
-            self.values.iter().map(|json| parse(json, steps)).collect::<Result<Vec<_>>>()?;
-        change_arrays(txn, &self.target, |elements, steps| {
-            let len = elements.len();
+            self.values.iter().map(|json| parse_opaque(json, steps)).collect::<Result<Vec<_>>>()?;
+        change_arrays(txn, &self.target, |array, len| {
             let at = self.index.map_or(Ok(len), |index| absolute(index, len).try_into());
             let at =
                 at.ok().filter(|at| *at <= len).ok_or_else(|| refuse("ERR index out of bounds"))?;
-            steps.spend(values.iter().map(Value::cost).sum())?;
-            elements.splice(at..at, values.iter().cloned());
-            Ok(Reply::count(elements.len()))
+            array.insert(at, &values)?;
+            Ok(Reply::count(len + values.len()))
         })
     }
 }
@@ -66,10 +69,9 @@ impl Parse for ArrPop {
 
 impl Write for ArrPop {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
-        change_arrays(txn, &self.target, |elements, steps| {
-            let Some(last) = elements.len().checked_sub(1) else { return Ok(Reply::Null) };
-            let popped = elements.remove(clamped(self.index, elements.len()).min(last));
-            print(&popped, steps).map(Reply::Bulk)
+        change_arrays(txn, &self.target, |array, len| {
+            let Some(last) = len.checked_sub(1) else { return Ok(Reply::Null) };
+            array.pop(clamped(self.index, len).min(last)).map(Reply::Bulk)
         })
     }
 }
@@ -89,24 +91,81 @@ impl Parse for ArrTrim {
 
 impl Write for ArrTrim {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
-        change_arrays(txn, &self.target, |elements, _| {
-            let [start, stop] = [self.start, self.stop].map(|at| clamped(at, elements.len()));
-            elements.truncate(stop + 1);
-            elements.drain(..start.min(elements.len()));
-            Ok(Reply::count(elements.len()))
+        change_arrays(txn, &self.target, |mut array, len| {
+            let end = (clamped(self.stop, len) + 1).min(len);
+            let start = clamped(self.start, len).min(end);
+            array.remove(end..len)?;
+            array.remove(0..start)?;
+            Ok(Reply::count(end - start))
         })
     }
 }
 
+/// A [`Slot`] that holds an array.
+enum Array<'a, 't, 's> {
+    Values(&'a mut Vec<Value>, &'a Steps),
+    Branch(&'a mut BranchMut<'t, 's>),
+}
+
+impl Array<'_, '_, '_> {
+    fn insert(self, at: usize, values: &[Value]) -> Result<()> {
+        match self {
+            Self::Values(elements, steps) => {
+                allocated(steps, values.iter().map(Value::cost).sum())?;
+                elements.splice(at..at, values.iter().cloned());
+            }
+            Self::Branch(open) => {
+                let texts: Result<Vec<_>> = values.iter().map(|it| child_text(open, it)).collect();
+                open.insert(at, &texts?)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes an element and returns its text.
+    fn pop(self, at: usize) -> Result<Bytes> {
+        match self {
+            Self::Values(elements, steps) => print(&elements.remove(at), steps),
+            Self::Branch(open) => {
+                let text = match open.branch().child(&open.view(), at)?.node {
+                    Node::Text(text) => {
+                        allocated(open.steps(), text.len() as u64)?;
+                        Bytes::copy_from_slice(&text)
+                    }
+                    Node::Branch(branch) => branch.text(&open.view())?,
+                };
+                open.remove(at..at + 1)?;
+                Ok(text)
+            }
+        }
+    }
+
+    fn remove(&mut self, range: Range<usize>) -> Result<()> {
+        match self {
+            Self::Values(elements, _) => drop(elements.drain(range)),
+            Self::Branch(open) => open.remove(range)?,
+        }
+        Ok(())
+    }
+}
+
+/// Calls `change` with each selected array and its length.
 fn change_arrays(
     txn: &mut Txn<'_>,
     target: &Target,
-    change: impl Fn(&mut Vec<Value>, &Steps) -> Result<Reply>,
+    change: impl Fn(Array<'_, '_, '_>, usize) -> Result<Reply>,
 ) -> Result<Reply> {
-    let results = target.change_each(txn, |value, steps| {
-        let Value::Array(elements) = value else { return Ok(None) };
-        steps.spend((elements.len() * MOVE) as u64)?;
-        change(elements, steps).map(Some)
+    let results = target.change_each(txn, |slot| match slot {
+        Slot::Value(Value::Array(elements), steps) => {
+            let len = elements.len();
+            steps.spend((len * MOVE) as u64)?;
+            change(Array::Values(elements, steps), len).map(Some)
+        }
+        Slot::Branch(open) if open.branch().shape() == Shape::Array => {
+            let len = open.branch().length();
+            change(Array::Branch(open), len).map(Some)
+        }
+        _ => Ok(None),
     })?;
     target.reply(results, "an array")
 }

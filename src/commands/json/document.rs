@@ -1,15 +1,19 @@
 //! Documents under their keys, and what all commands do alike: load, select, change, store, answer.
 //!
 //! Invariants
-//! * A document is stored after all of its changes have succeeded, so an error leaves it as it was.
+//! * An error leaves a document as it was: text is stored last, and changes to branches are rolled back.
 
 use bytes::Bytes;
 use resp::{Reply, ReplyError};
-use storage::{Kind, Steps, Txn, View};
+use storage::json::{Node, is_large};
+use storage::{Kind, Steps, Txn};
 
+use super::compact::parse_opaque;
+use super::item::Item;
 use super::parse::{parse, too_deep};
 use super::path::{self, Path};
 use super::print::print;
+use super::slot::Slot;
 use super::value::{DEPTH_MAX, Value};
 use crate::errors::refuse;
 use crate::modules::{Dumped, ModuleType};
@@ -23,21 +27,26 @@ const QUOTED_BYTES_MAX: usize = 128;
 pub const TYPE: ModuleType = ModuleType {
     kind: Kind::Json,
     version: 3,
-    dump: |view, key| Ok(load(view, key)?.map(Dumped::Buffer).into_iter().collect()),
+    dump: |view, key| {
+        Ok(view.whole_blob(key, Kind::Json)?.map(Dumped::Buffer).into_iter().collect())
+    },
     restore: |parts, steps| {
         let [Dumped::Buffer(text)] = parts else { return None };
-        print(&parse(text, steps).ok()?, steps).ok()
+        print(&parse_opaque(text, steps).ok()?, steps).ok()
     },
 };
 
-/// The text of a document.
-pub fn load(view: &View<'_>, key: &[u8]) -> Result<Option<Bytes>> {
-    Ok(view.whole_blob(key, Kind::Json)?)
+/// The text of a document that is edited in memory. `None` if it is edited as a branch.
+pub fn small_text<'n>(root: &'n Node, steps: &Steps) -> Option<&'n Bytes> {
+    match root {
+        Node::Text(text) if !is_large(text.len() as u64, steps) => Some(text),
+        _ => None,
+    }
 }
 
-/// The text that is stored for a document.
-pub fn text_to_store(root: &Value, steps: &Steps) -> Result<Bytes> {
-    if root.depth() > DEPTH_MAX { Err(too_deep().into()) } else { print(root, steps) }
+/// The text that is stored for a value within `depth` arrays and objects.
+pub fn text_to_store(value: &Value, depth: usize, steps: &Steps) -> Result<Bytes> {
+    if depth + value.depth() > DEPTH_MAX { Err(too_deep().into()) } else { print(value, steps) }
 }
 
 pub fn no_key() -> ReplyError {
@@ -49,7 +58,7 @@ pub fn no_path(path: &[u8]) -> ReplyError {
     refuse(format!("ERR Path '{}' does not exist", String::from_utf8_lossy(&path)))
 }
 
-pub fn wrong_type(expected: &str, found: &Value) -> ReplyError {
+pub fn wrong_type(expected: &str, found: Item<'_>) -> ReplyError {
     let found = found.type_name();
     refuse(format!("WRONGTYPE wrong type of path value - expected {expected} but found {found}"))
 }
@@ -75,14 +84,18 @@ impl Target {
     pub fn edit<T>(
         &self,
         txn: &mut Txn<'_>,
-        edit: impl FnOnce(&mut Value, &Path, &Steps) -> Result<T>,
+        edit: impl FnOnce(Slot<'_, '_, '_>, &Path) -> Result<T>,
     ) -> Result<T> {
-        let (old, steps) = (load(&txn.view(), &self.key)?.ok_or_else(no_key)?, txn.steps());
-        let (path, mut root) = (Path::parse(&self.path, steps)?, parse(&old, steps)?);
-        let result = edit(&mut root, &path, steps)?;
-        let new = text_to_store(&root, steps)?;
+        let (stored, steps) = (txn.view().json(&self.key)?.ok_or_else(no_key)?, txn.steps());
+        let path = Path::parse(&self.path, steps)?;
+        let Some(old) = small_text(&stored, steps) else {
+            return txn.edit_json(&self.key, &stored, |root| edit(Slot::Branch(root), &path));
+        };
+        let mut root = parse(old, steps)?;
+        let result = edit(Slot::Value(&mut root, steps), &path)?;
+        let new = text_to_store(&root, 0, steps)?;
         if new != old {
-            txn.set_blob(&self.key, Kind::Json, &new)?;
+            txn.set_json(&self.key, &new)?;
         }
         Ok(result)
     }
@@ -91,17 +104,12 @@ impl Target {
     pub fn change_each<T>(
         &self,
         txn: &mut Txn<'_>,
-        change: impl Fn(&mut Value, &Steps) -> Result<Option<T>>,
+        change: impl Fn(Slot<'_, '_, '_>) -> Result<Option<T>>,
     ) -> Result<Vec<Option<T>>> {
-        self.edit(txn, |root, path, steps| {
-            let places = path.select(root, steps)?.into_iter().map(|node| node.place);
-            let mut places: Vec<_> = places.enumerate().collect();
+        self.edit(txn, |mut root, path| {
+            let places = root.places(path)?;
             let mut results: Vec<_> = places.iter().map(|_| None).collect();
-            // The deepest first: a change of an array moves what is in it.
-            places.sort_by_key(|(_, place)| std::cmp::Reverse(place.len()));
-            for (number, place) in places {
-                results[number] = root.at_mut(&place).map_or(Ok(None), |it| change(it, steps))?;
-            }
+            root.update(&places, &mut |number, slot| change(slot).map(|it| results[number] = it))?;
             Ok(results)
         })
     }

@@ -3,17 +3,26 @@
 //!
 //! They differ in what they answer where a key or a path is missing, as they do in RedisJSON.
 
+use std::borrow::Cow;
+use std::ops::Range;
+
 use bytes::Bytes;
 use resp::{Reply, ReplyError};
+use storage::json::Shape;
 use storage::{Steps, View};
 
-use super::document::{Target, load, no_key, no_path, wrong_type};
+use super::cost::{allocated, temporarily};
+use super::document::{Target, no_key, no_path, wrong_type};
+use super::item::{Children, Item};
 use super::parse::parse;
 use super::path::Path;
 use super::print::print;
 use super::select::clamped;
 use super::value::Value;
 use crate::{Args, Parse, Read, Result};
+
+/// The memory of one answer.
+const REPLY_BYTES: u64 = 64;
 
 /// What is asked of each selected value.
 pub(super) trait Question {
@@ -23,7 +32,7 @@ pub(super) trait Question {
     const PATH_MAY_BE_MISSING: bool = false;
 
     /// `None` for a value of another type.
-    fn answer(&self, value: &Value, steps: &Steps) -> Result<Option<Reply>>;
+    fn answer(&self, item: Item<'_>, steps: &Steps) -> Result<Option<Reply>>;
 
     /// The reply where there is no document.
     fn without_key(target: &Target) -> Result<Reply, ReplyError> {
@@ -53,16 +62,25 @@ impl<Q: Question + Default> Read for Ask<Q> {
 
 /// The answers of all selected values, or of the first one for a legacy path.
 fn ask<Q: Question>(view: &View<'_>, target: &Target, question: &Q) -> Result<Reply> {
-    let Some(text) = load(view, &target.key)? else { return Ok(Q::without_key(target)?) };
-    let steps = view.steps();
-    let (path, root) = (Path::parse(&target.path, steps)?, parse(&text, steps)?);
-    let mut values = path.select(&root, steps)?.into_iter().map(|node| node.value);
-    if !target.is_legacy() {
-        let answers = values.map(|value| Ok(question.answer(value, steps)?.unwrap_or(Reply::Null)));
-        return answers.collect::<Result<_>>().map(Reply::Array);
+    let Some(root) = view.json(&target.key)? else { return Ok(Q::without_key(target)?) };
+    let (steps, is_legacy, mut answers) = (view.steps(), target.is_legacy(), Vec::new());
+    let path = Path::parse(&target.path, steps)?;
+    let answer = |item: Item<'_>| {
+        if !is_legacy {
+            steps.reserve(REPLY_BYTES)?;
+            answers.push(question.answer(item, steps)?.unwrap_or(Reply::Null));
+        } else if answers.is_empty() {
+            answers
+                .push(question.answer(item, steps)?.ok_or_else(|| wrong_type(Q::EXPECTS, item))?);
+        }
+        Ok(())
+    };
+    Item::with(&root, view, |root| path.select(root, steps, answer))?;
+    if !is_legacy {
+        return Ok(Reply::Array(answers));
     }
-    match values.next() {
-        Some(it) => Ok(question.answer(it, steps)?.ok_or_else(|| wrong_type(Q::EXPECTS, it))?),
+    match answers.pop() {
+        Some(answer) => Ok(answer),
         None if Q::PATH_MAY_BE_MISSING => Ok(Reply::Null),
         None => Err(no_path(&target.path).into()),
     }
@@ -75,8 +93,8 @@ pub(super) struct Type;
 impl Question for Type {
     const PATH_MAY_BE_MISSING: bool = true;
 
-    fn answer(&self, value: &Value, _: &Steps) -> Result<Option<Reply>> {
-        Ok(Some(Reply::bulk(value.type_name())))
+    fn answer(&self, item: Item<'_>, _: &Steps) -> Result<Option<Reply>> {
+        Ok(Some(Reply::bulk(item.type_name())))
     }
 
     fn without_key(_: &Target) -> Result<Reply, ReplyError> {
@@ -95,9 +113,8 @@ pub(super) struct StrLen;
 impl Question for StrLen {
     const EXPECTS: &str = "string";
 
-    fn answer(&self, value: &Value, _: &Steps) -> Result<Option<Reply>> {
-        let Value::String(text) = value else { return Ok(None) };
-        Ok(Some(Reply::count(text.len())))
+    fn answer(&self, item: Item<'_>, _: &Steps) -> Result<Option<Reply>> {
+        Ok(item.length_as(Shape::String).map(Reply::count))
     }
 }
 
@@ -108,9 +125,8 @@ pub(super) struct ArrLen;
 impl Question for ArrLen {
     const EXPECTS: &str = "array";
 
-    fn answer(&self, value: &Value, _: &Steps) -> Result<Option<Reply>> {
-        let Value::Array(elements) = value else { return Ok(None) };
-        Ok(Some(Reply::count(elements.len())))
+    fn answer(&self, item: Item<'_>, _: &Steps) -> Result<Option<Reply>> {
+        Ok(item.length_as(Shape::Array).map(Reply::count))
     }
 }
 
@@ -122,9 +138,8 @@ impl Question for ObjLen {
     const EXPECTS: &str = "object";
     const PATH_MAY_BE_MISSING: bool = true;
 
-    fn answer(&self, value: &Value, _: &Steps) -> Result<Option<Reply>> {
-        let Value::Object(members) = value else { return Ok(None) };
-        Ok(Some(Reply::count(members.len())))
+    fn answer(&self, item: Item<'_>, _: &Steps) -> Result<Option<Reply>> {
+        Ok(item.length_as(Shape::Object).map(Reply::count))
     }
 }
 
@@ -136,10 +151,21 @@ impl Question for ObjKeys {
     const EXPECTS: &str = "object";
     const PATH_MAY_BE_MISSING: bool = true;
 
-    fn answer(&self, value: &Value, steps: &Steps) -> Result<Option<Reply>> {
-        let Value::Object(members) = value else { return Ok(None) };
-        steps.spend(value.cost())?;
-        Ok(Some(Reply::Array(members.keys().cloned().map(Reply::bulk).collect())))
+    fn answer(&self, item: Item<'_>, steps: &Steps) -> Result<Option<Reply>> {
+        match item {
+            Item::Value(value @ Value::Object(members)) => {
+                allocated(steps, value.cost())?;
+                Ok(Some(Reply::Array(members.keys().cloned().map(Reply::bulk).collect())))
+            }
+            Item::Branch(branch, view) if branch.shape() == Shape::Object => {
+                let (mut children, mut names) = (Children::all(branch), Vec::new());
+                while let Some((_, child)) = children.next(view)? {
+                    names.push(to_resp(&parse(&child.name, steps)?));
+                }
+                Ok(Some(Reply::Array(names)))
+            }
+            _ => Ok(None),
+        }
     }
 }
 
@@ -148,8 +174,13 @@ impl Question for ObjKeys {
 pub(super) struct Memory;
 
 impl Question for Memory {
-    fn answer(&self, value: &Value, steps: &Steps) -> Result<Option<Reply>> {
-        Ok(Some(Reply::count(print(value, steps)?.len())))
+    fn answer(&self, item: Item<'_>, steps: &Steps) -> Result<Option<Reply>> {
+        Ok(Some(match item {
+            Item::Value(value) => {
+                Reply::count(temporarily(steps, || print(value, steps), Ok)?.len())
+            }
+            Item::Branch(branch, _) => Reply::count(branch.size()),
+        }))
     }
 
     fn without_key(target: &Target) -> Result<Reply, ReplyError> {
@@ -162,9 +193,10 @@ impl Question for Memory {
 pub(super) struct Resp;
 
 impl Question for Resp {
-    fn answer(&self, value: &Value, steps: &Steps) -> Result<Option<Reply>> {
-        steps.spend(value.cost())?;
-        Ok(Some(to_resp(value)))
+    fn answer(&self, item: Item<'_>, steps: &Steps) -> Result<Option<Reply>> {
+        let convert =
+            |value: Cow<'_, Value>| allocated(steps, value.cost()).map(|()| Some(to_resp(&value)));
+        temporarily(steps, || item.load(steps), convert)
     }
 
     fn without_key(_: &Target) -> Result<Reply, ReplyError> {
@@ -181,6 +213,7 @@ pub(super) fn to_resp(value: &Value) -> Reply {
         Value::Integer(it) => i64::try_from(*it).map_or(Reply::Double(*it as f64), Reply::Integer),
         Value::Double(double) => Reply::Double(*double),
         Value::String(text) => Reply::bulk(text.clone()),
+        Value::Printed { text, .. } => Reply::Bulk(Bytes::clone(text)),
         Value::Array(all) => Reply::Array(opened("[").chain(all.iter().map(to_resp)).collect()),
         Value::Object(all) => {
             Reply::Array(opened("{").chain(all.iter().flat_map(member)).collect())
@@ -219,16 +252,41 @@ struct IndexOf {
     stop: i64,
 }
 
+impl IndexOf {
+    fn find(
+        &self,
+        array: Item<'_>,
+        mut range: Range<usize>,
+        steps: &Steps,
+    ) -> Result<Option<usize>> {
+        let (mut children, view) = match array {
+            Item::Value(value) => {
+                steps.spend(value.cost())?;
+                return Ok(range.find(|at| value.child(*at) == Some(&self.wanted)));
+            }
+            Item::Branch(branch, view) => (Children::new(branch, range, 1), view),
+        };
+        let is_wanted = |item: Item<'_>| {
+            Ok(item.outline() == Item::Value(&self.wanted).outline()
+                && *temporarily(steps, || item.load(steps), Ok)? == self.wanted)
+        };
+        while let Some((at, child)) = children.next(view)? {
+            if Item::with(&child.node, view, is_wanted)? {
+                return Ok(Some(at));
+            }
+        }
+        Ok(None)
+    }
+}
+
 impl Question for IndexOf {
     const EXPECTS: &str = "array";
 
-    fn answer(&self, value: &Value, steps: &Steps) -> Result<Option<Reply>> {
-        let Value::Array(elements) = value else { return Ok(None) };
-        steps.spend(value.cost())?;
-        let len = elements.len();
+    fn answer(&self, item: Item<'_>, steps: &Steps) -> Result<Option<Reply>> {
+        let Some(len) = item.length_as(Shape::Array) else { return Ok(None) };
         // A start beyond the end is the last element.
         let start = clamped(self.start, len).min(len.saturating_sub(1));
-        let found = (start..clamped(self.stop, len)).find(|at| elements[*at] == self.wanted);
+        let found = self.find(item, start..clamped(self.stop, len), steps)?;
         Ok(Some(found.map_or(Reply::Integer(-1), Reply::count)))
     }
 

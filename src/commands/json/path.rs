@@ -15,7 +15,7 @@
 
 use storage::Steps;
 
-use super::cost::CONTAINER;
+use super::cost::{CONTAINER, VALUE};
 use super::parse::too_deep;
 use super::scanner::Scanner;
 use super::value::Value;
@@ -98,7 +98,8 @@ pub fn with_root(path: &[u8]) -> Vec<u8> {
 impl Path {
     pub fn parse(text: &[u8], steps: &Steps) -> Result<Self> {
         // Nearly every byte may begin a list of something.
-        steps.spend(text.len() as u64 * CONTAINER)?;
+        steps.spend(text.len() as u64 * steps.rate(CONTAINER, VALUE / 2))?;
+        steps.reserve(text.len() as u64 * VALUE)?;
         let text = with_root(text);
         let mut parser = Parser { scanner: Scanner::new("path", &text)?, nesting: 0 };
         parser.scanner.require("$")?;

@@ -4,12 +4,16 @@ use std::marker::PhantomData;
 
 use bytes::Bytes;
 use resp::{Reply, ReplyError};
+use storage::json::Shape;
 use storage::{Steps, Txn};
 
+use super::cost::allocated;
 use super::document::{ROOT, Target, wrong_type};
 use super::inspect::to_resp;
+use super::item::Item;
 use super::parse::parse;
-use super::print::print;
+use super::print::{print, quote};
+use super::slot::Slot;
 use super::value::Value;
 use crate::errors::refuse;
 use crate::{Args, Parse, Result, Write};
@@ -74,7 +78,8 @@ impl<O: Operation> Write for Calculate<O> {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
         let number = parse(&self.number, txn.steps())?;
         number.as_double().ok_or_else(|| refuse("ERR bad input number"))?;
-        let results = self.target.change_each(txn, |value, steps| {
+        let results = self.target.change_each(txn, |slot| {
+            let Slot::Value(value, steps) = slot else { return Ok(None) };
             if value.as_double().is_none() {
                 return Ok(None);
             }
@@ -115,13 +120,20 @@ impl Write for StrAppend {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
         let suffix = parse(&self.json, txn.steps())?;
         let Value::String(suffix) = &suffix else {
-            return Err(wrong_type("string", &suffix).into());
+            return Err(wrong_type("string", Item::Value(&suffix)).into());
         };
-        let results = self.target.change_each(txn, |value, steps| {
-            let Value::String(text) = value else { return Ok(None) };
-            steps.spend(suffix.len() as u64)?;
-            text.push_str(suffix);
-            Ok(Some(Reply::count(text.len())))
+        let results = self.target.change_each(txn, |slot| match slot {
+            Slot::Value(Value::String(text), steps) => {
+                allocated(steps, suffix.len() as u64)?;
+                text.push_str(suffix);
+                Ok(Some(Reply::count(text.len())))
+            }
+            Slot::Branch(open) if open.branch().shape() == Shape::String => {
+                allocated(open.steps(), suffix.len() as u64)?;
+                open.extend_string(&quote(suffix))?;
+                Ok(Some(Reply::count(open.branch().length())))
+            }
+            _ => Ok(None),
         })?;
         self.target.reply(results, "a string")
     }
@@ -138,8 +150,8 @@ impl Parse for Toggle {
 
 impl Write for Toggle {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
-        let results = self.0.change_each(txn, |value, _| {
-            let Value::Bool(flag) = value else { return Ok(None) };
+        let results = self.0.change_each(txn, |slot| {
+            let Slot::Value(Value::Bool(flag), _) = slot else { return Ok(None) };
             *flag = !*flag;
             Ok(Some(match self.0.is_legacy() {
                 true => Reply::bulk(flag.to_string()),

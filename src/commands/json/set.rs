@@ -3,12 +3,16 @@
 use bytes::Bytes;
 use indexmap::IndexMap;
 use resp::{Reply, ReplyError};
-use storage::{Kind, Steps, Txn};
+use storage::Txn;
+use storage::json::{BranchMut, Node, Shape, is_large};
 
-use super::document::{Target, load, text_to_store};
+use super::compact::parse_opaque;
+use super::delete::remove_children;
+use super::document::{Target, small_text, text_to_store};
 use super::parse::parse;
 use super::path::{Path, Segment, Selector, is_root};
-use super::print::print;
+use super::print::{print, quote};
+use super::slot::{Slot, child_text};
 use super::value::Value;
 use crate::errors::refuse;
 use crate::{Args, Parse, Result, Write};
@@ -28,6 +32,14 @@ enum Mode {
     Merge,
 }
 
+enum Outcome {
+    NotSet,
+    /// The new text of the document, which the caller stores.
+    Text(Bytes),
+    /// A large document was changed in place.
+    Stored,
+}
+
 impl Parse for Set {
     fn parse(args: &mut Args<'_>) -> Result<Self, ReplyError> {
         let set = Self::with_mode(args, Mode::Always)?;
@@ -41,11 +53,12 @@ impl Parse for Set {
 
 impl Write for Set {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
-        let old = load(&txn.view(), &self.target.key)?;
-        let Some(new) = self.applied_to(old, txn.steps())? else {
-            return Ok(Reply::Null);
-        };
-        txn.set_blob(&self.target.key, Kind::Json, &new)?;
+        let old = txn.view().json(&self.target.key)?;
+        match self.apply_to(old, txn)? {
+            Outcome::NotSet => return Ok(Reply::Null),
+            Outcome::Text(new) => txn.set_json(&self.target.key, &new)?,
+            Outcome::Stored => {}
+        }
         Ok(Reply::OK)
     }
 }
@@ -55,42 +68,53 @@ impl Set {
         Ok(Self { target: Target::parse(args)?, json: args.bytes()?, mode })
     }
 
-    /// The new text of the document, if anything is set.
-    fn applied_to(&self, old: Option<Bytes>, steps: &Steps) -> Result<Option<Bytes>> {
-        let (value, is_root) = (parse(&self.json, steps)?, is_root(&self.target.path));
-        match (old, self.mode) {
-            (None, Mode::IfPresent) => Ok(None),
+    fn apply_to(&self, old: Option<Node>, txn: &mut Txn<'_>) -> Result<Outcome> {
+        let (steps, is_root) = (txn.steps(), is_root(&self.target.path));
+        let read = if self.mode == Mode::Merge && old.is_some() { parse } else { parse_opaque };
+        let value = read(&self.json, steps)?;
+        let old = match (old, self.mode) {
+            (None, Mode::IfPresent) => return Ok(Outcome::NotSet),
             (None, _) | (_, Mode::Always | Mode::IfPresent) if is_root => {
-                print(&value, steps).map(Some)
+                return print(&value, steps).map(Outcome::Text);
             }
-            (None, _) => Err(refuse("ERR new objects must be created at the root").into()),
-            (Some(old), _) => {
-                let mut root = parse(&old, steps)?;
-                let is_set = self.put(&mut root, value, steps)?;
-                is_set.then(|| text_to_store(&root, steps)).transpose()
+            (None, _) => return Err(refuse("ERR new objects must be created at the root").into()),
+            (Some(old), _) => old,
+        };
+        if let Some(old) = small_text(&old, steps) {
+            let mut root = parse(old, steps)?;
+            if !self.put(Slot::Value(&mut root, steps), value)? {
+                return Ok(Outcome::NotSet);
             }
+            return text_to_store(&root, 0, steps).map(Outcome::Text);
         }
+        txn.edit_json(&self.target.key, &old, |root| {
+            if !self.put(Slot::Branch(root), value)? {
+                return Ok(Outcome::NotSet);
+            }
+            root.touch();
+            Ok(Outcome::Stored)
+        })
     }
 
-    fn put(&self, root: &mut Value, value: Value, steps: &Steps) -> Result<bool> {
-        let path = Path::parse(&self.target.path, steps)?;
-        let places = path.outermost(root, steps)?;
+    fn put(&self, mut root: Slot<'_, '_, '_>, value: Value) -> Result<bool> {
+        let path = Path::parse(&self.target.path, root.steps())?;
+        let places = root.outermost(&path)?;
         if places.is_empty() {
-            return Ok(self.mode != Mode::IfPresent && add_member(root, path, value, steps)?);
+            return Ok(self.mode != Mode::IfPresent && add_member(root, path, value)?);
         }
-        for place in places {
-            match (root.at_mut(&place), self.mode) {
-                (None, _) | (_, Mode::IfMissing) => return Ok(false),
-                (Some(old), Mode::Merge) => merge(old, value.copy(steps)?),
-                (Some(old), _) => *old = value.copy(steps)?,
-            }
+        if self.mode == Mode::IfMissing {
+            return Ok(false);
         }
+        root.update(&places, &mut |_, slot| {
+            let value = value.copy(slot.steps())?;
+            if self.mode == Mode::Merge { merge_into(slot, value) } else { slot.set(value) }
+        })?;
         Ok(true)
     }
 }
 
 /// Adds the member that a path ends with, if the rest of it leads to an object.
-fn add_member(root: &mut Value, mut path: Path, value: Value, steps: &Steps) -> Result<bool> {
+fn add_member(mut root: Slot<'_, '_, '_>, mut path: Path, value: Value) -> Result<bool> {
     if path.0.iter().any(|segment| segment.singular().is_none()) {
         return Err(refuse("ERR wrong static path").into());
     }
@@ -98,10 +122,65 @@ fn add_member(root: &mut Value, mut path: Path, value: Value, steps: &Steps) -> 
     let Some(Selector::Name(name)) = last.as_ref().and_then(Segment::singular) else {
         return Err(refuse("ERR array index out of range").into());
     };
-    let parent = path.outermost(root, steps)?.pop().and_then(|place| root.at_mut(&place));
-    let Some(Value::Object(members)) = parent else { return Ok(false) };
-    members.insert(name.clone(), value);
-    Ok(true)
+    let (parent, mut value, mut is_added) = (root.outermost(&path)?, Some(value), false);
+    root.update(&parent, &mut |_, parent| {
+        match (parent, value.take()) {
+            (Slot::Value(Value::Object(members), _), Some(value)) => {
+                members.insert(name.clone(), value);
+            }
+            (Slot::Branch(open), Some(value)) if open.branch().shape() == Shape::Object => {
+                open.add_member(&quote(name), &child_text(open, &value)?)?;
+            }
+            _ => return Ok(()),
+        }
+        is_added = true;
+        Ok(())
+    })?;
+    Ok(is_added)
+}
+
+fn merge_into(target: Slot<'_, '_, '_>, patch: Value) -> Result<()> {
+    match (target, patch) {
+        (Slot::Value(value, _), patch) => {
+            merge(value, patch);
+            Ok(())
+        }
+        (Slot::Branch(open), Value::Object(patch)) if open.branch().shape() == Shape::Object => {
+            merge_members(open, *patch)
+        }
+        (target, patch) => target.set(merged_into_null(patch)),
+    }
+}
+
+/// Reads only the members that the patch names.
+fn merge_members(open: &mut BranchMut<'_, '_>, patch: IndexMap<String, Value>) -> Result<()> {
+    let (mut removed, mut places, mut patches) = (Vec::new(), Vec::new(), Vec::new());
+    for (name, value) in patch {
+        let name = quote(&name);
+        let position = open.branch().position(&open.view(), &name)?;
+        match (position, value) {
+            (position, Value::Null) => removed.extend(position),
+            (Some(at), value) => {
+                places.push([at]);
+                patches.push(value);
+            }
+            (None, value) => {
+                open.add_member(&name, &child_text(open, &merged_into_null(value))?)?
+            }
+        }
+    }
+    let mut object = Slot::Branch(open);
+    object.update(&places, &mut |number, member| {
+        merge_into(member, std::mem::replace(&mut patches[number], Value::Null))
+    })?;
+    removed.sort_unstable();
+    remove_children(object, &removed)
+}
+
+fn merged_into_null(patch: Value) -> Value {
+    let mut value = Value::Null;
+    merge(&mut value, patch);
+    value
 }
 
 /// RFC 7396.
@@ -151,17 +230,37 @@ impl Parse for MSet {
 
 impl Write for MSet {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
-        // Nothing is stored before all have succeeded: within MULTI an error takes nothing back.
-        let (mut texts, steps) = (IndexMap::<_, Bytes>::new(), txn.steps());
+        // Within MULTI or a script, an error rolls nothing back by itself.
+        let rolls_back = txn.steps().is_calibrated();
+        txn.keep_if(|result: &Result<()>| result.is_ok() || !rolls_back, |txn| self.set_all(txn))
+            .map(|()| Reply::OK)
+    }
+}
+
+impl MSet {
+    /// Small documents are stored once, at the end.
+    fn set_all(&self, txn: &mut Txn<'_>) -> Result<()> {
+        let mut texts = IndexMap::<_, Bytes>::new();
         for set in &self.0 {
-            let key = &set.target.key;
+            let (key, mark) = (&set.target.key, txn.steps().held());
             let old = match texts.get(key) {
-                Some(text) => Some(text.clone()),
-                None => load(&txn.view(), key)?,
+                Some(text) => Some(Node::Text(text.clone())),
+                None => txn.view().json(key)?,
             };
-            texts.extend(set.applied_to(old, steps)?.map(|new| (key, new)));
+            let outcome = set.apply_to(old, txn)?;
+            txn.steps().release_to(mark);
+            let Outcome::Text(new) = outcome else { continue };
+            let size = new.len() as u64;
+            txn.steps().reserve(size)?;
+            let replaced = if is_large(size, txn.steps()) {
+                txn.set_json(key, &new)?;
+                txn.steps().release(size);
+                texts.swap_remove(key)
+            } else {
+                texts.insert(key, new)
+            };
+            txn.steps().release(replaced.map_or(0, |text| text.len() as u64));
         }
-        texts.iter().try_for_each(|(key, text)| txn.set_blob(key, Kind::Json, text))?;
-        Ok(Reply::OK)
+        Ok(texts.iter().try_for_each(|(key, text)| txn.set_json(key, text))?)
     }
 }

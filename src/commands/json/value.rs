@@ -4,10 +4,11 @@
 //! * What is parsed or stored has at most [`DEPTH_MAX`] levels, so what a command makes of both has twice as many.
 //!   That bounds every recursion over a value.
 
+use bytes::Bytes;
 use indexmap::IndexMap;
 use storage::Steps;
 
-use super::cost::{CONTAINER, VALUE};
+use super::cost::{CONTAINER, VALUE, allocated};
 use crate::Result;
 
 /// Arrays and objects within each other, as in RedisJSON.
@@ -28,6 +29,11 @@ pub enum Value {
     Array(Vec<Value>),
     /// Members in the order in which they came.
     Object(Box<IndexMap<String, Value>>),
+    /// A value that is already printed, on its way to the store or a reply. Paths never select it.
+    Printed {
+        text: Box<Bytes>,
+        depth: usize,
+    },
 }
 
 impl Value {
@@ -61,6 +67,7 @@ impl Value {
             Self::String(_) => "string",
             Self::Array(_) => "array",
             Self::Object(_) => "object",
+            Self::Printed { .. } => "JSON",
         }
     }
 
@@ -86,6 +93,9 @@ impl Value {
     }
 
     pub fn depth(&self) -> usize {
+        if let Self::Printed { depth, .. } = self {
+            return *depth;
+        }
         let own = usize::from(matches!(self, Self::Array(_) | Self::Object(_)));
         own + self.children().map(Self::depth).max().unwrap_or(0)
     }
@@ -105,7 +115,7 @@ impl Value {
 
     /// A clone that is paid for.
     pub fn copy(&self, steps: &Steps) -> Result<Self> {
-        steps.spend(self.cost())?;
+        allocated(steps, self.cost())?;
         Ok(self.clone())
     }
 }
