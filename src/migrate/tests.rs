@@ -274,7 +274,6 @@ fn steps_apply_once_and_end_before_a_command_that_fails() {
         source: &|| Ok((log.plan(), source.server.clone())),
         store: &|| Ok(log.store.clone()),
         log_time: 0,
-        string_bytes_max: 100,
         limits: &|| follow::Limits { unit_bytes: 100, ..follow::Limits::default() },
     };
     let why = follow::follow(&node, &plan, first.clone()).to_string();

@@ -18,8 +18,8 @@ use crate::txn::{Found, Txn};
 const COPIES: u64 = 2;
 /// The entries of a row in the overlay, the undo log, the ledger and the table of dirty rows.
 const ROW_BYTES: u64 = 160;
-/// A change event, without its key.
-pub(crate) const EVENT_BYTES: u64 = 80;
+/// A change event, without its key. This includes the copy that a growing list makes.
+pub(crate) const EVENT_BYTES: u64 = 128;
 /// The work of changing a key after it was found, including the commit.
 const CHANGE_STEPS: u64 = 1500;
 /// This many writes of a request bypass the ledger, so that ordinary requests do not allocate one.

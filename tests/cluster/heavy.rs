@@ -156,3 +156,16 @@ fn a_migration_pauses_at_a_limit_and_resumes_when_it_is_raised() {
     );
     expect(node, "migrate status", 0, &["following"]);
 }
+
+#[needs(redis)]
+#[test]
+fn a_copy_pauses_at_a_string_that_is_too_long() {
+    let (source, cluster) = (Source::start(&redis(), "--repl-backlog-size 1mb"), Cluster::start(1));
+    let node = &cluster.nodes[0];
+    source.say("SETRANGE a 2999999 x");
+    node.say("CONFIG SET proto-max-bulk-len 1mb");
+    expect(node, &format!("migrate start {}", source.url()), 0, &[]);
+    expect(node, "migrate status --wait", 1, &["paused", "proto-max-bulk-len"]);
+    node.say("CONFIG SET proto-max-bulk-len 4mb");
+    until("the string", || node.say("STRLEN a") == "3000000");
+}

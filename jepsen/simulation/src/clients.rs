@@ -73,7 +73,16 @@ impl Client {
         if items.is_empty() {
             return;
         }
-        let answers = self.parts.shards.write(&items, None).await;
+        // A request that exceeds a limit ends its entry, so the writes behind it have to be resent.
+        let ends_entry = ids[0].is_multiple_of(8)
+            && self.parts.shards.system.level() >= talus_commands::COMPATIBILITY_LEVEL;
+        if ends_entry {
+            let mut runaway = request(&["EVAL", "return ('x'):rep(1e7)", "1"]);
+            runaway.args.push(items[0].requests[0].args[1].clone());
+            items.insert(0, single(runaway));
+        }
+        let mut answers = self.parts.shards.write(&items, None).await;
+        assert!(!ends_entry || answers.remove(0).is_error(), "the runaway fails");
         if !power::is_on() {
             return; // Nobody hears it.
         }

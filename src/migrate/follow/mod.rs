@@ -40,8 +40,6 @@ pub struct Node<'n> {
     pub store: &'n (dyn Fn() -> io::Result<Arc<Store>> + Sync),
     /// Where log time stands.
     pub log_time: Millis,
-    /// Of a string in a copy.
-    pub string_bytes_max: u64,
     /// The node's current limits.
     pub limits: &'n (dyn Fn() -> Limits + Sync),
 }
@@ -59,6 +57,8 @@ pub struct Limits {
     pub disk_reads: u64,
     /// The size of a command or a transaction.
     pub unit_bytes: usize,
+    /// The size of a string in a copy.
+    pub string_bytes: u64,
 }
 
 /// Replicates from `progress` on, and returns why that ended. Transient errors are recorded and retried.

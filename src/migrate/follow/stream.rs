@@ -18,6 +18,8 @@ use crate::requests::{self, BATCH_WEIGHT, InPlace};
 use crate::{Endpoint, Stream, about, import, invalid};
 use talus_commands::rdb::{self, Record};
 
+/// How the RDB reader reports a value above its limit.
+const OVERSIZED: &str = "a value is too large to be held";
 const RETRY: Duration = Duration::from_secs(1);
 
 /// Replicates the master of a scope until the session ends, and reconnects after errors.
@@ -97,8 +99,7 @@ impl<'f> Follower<'f> {
                     "a command or transaction exceeds {} bytes; see proto-max-bulk-len and raft.entry_bytes_max",
                     limits.unit_bytes
                 );
-                self.pause(limits, &why)?;
-                return Err(io::Error::other("reconnecting after a change of limits"));
+                return Err(self.pause_to_reconnect(limits, &why));
             }
             offset = taken?.unwrap_or(offset);
         }
@@ -154,13 +155,21 @@ impl<'f> Follower<'f> {
         let end = link::end_of_copy(input)?;
         self.reset()?;
         let mut data = input.take(if let End::After(length) = end { length } else { u64::MAX });
-        let (mut in_place, bytes_max) = (InPlace::default(), self.session.node.string_bytes_max);
-        let db =
-            rdb::read_file(&mut data, bytes_max, &mut |record| match self.scope.has(&record) {
-                true => import::within(record, databases)
-                    .map_or(Ok(()), |record| self.push(waiting(&mut in_place, &record))),
-                false => self.push(stray(&record)),
-            })?;
+        let (mut in_place, limits) = (InPlace::default(), (self.session.node.limits)());
+        let db = rdb::read_file(&mut data, limits.string_bytes, &mut |record| match self
+            .scope
+            .has(&record)
+        {
+            true => import::within(record, databases)
+                .map_or(Ok(()), |record| self.push(waiting(&mut in_place, &record))),
+            false => self.push(stray(&record)),
+        });
+        let db = db.map_err(|error| match error.to_string() {
+            why if why.contains(OVERSIZED) => {
+                self.pause_to_reconnect(limits, &format!("{why}; see proto-max-bulk-len"))
+            }
+            _ => error,
+        })?;
         let is_at_end = match end {
             End::After(_) => data.limit() == 0,
             End::At(mark) => {
@@ -265,6 +274,13 @@ impl<'f> Follower<'f> {
                 done => return done,
             }
         }
+    }
+
+    /// Pauses at input that was too large to read. Returns the error that makes the stream reconnect.
+    fn pause_to_reconnect(&mut self, limits: Limits, why: &str) -> io::Error {
+        self.pause(limits, why)
+            .err()
+            .unwrap_or_else(|| io::Error::other("reconnecting after a change of limits"))
     }
 
     /// Waits until the limits change. The link stays open, so that the master buffers the commands that follow.

@@ -50,7 +50,10 @@ fn carry_out(
     users: &mut Arc<Users>,
 ) -> talus_commands::Result<Reply> {
     if let Some(change) = users::change_in(item) {
-        *users = Arc::new(users::change(txn, users, change)?);
+        let changed = users::change(txn, users, change);
+        // Otherwise only replicas that had to read a file would notice an excess of memory.
+        txn.steps().check()?;
+        *users = Arc::new(changed?);
         Ok(Reply::OK)
     } else if let Some(args) = shard::request_in(item) {
         shard::apply(txn, args)

@@ -1,10 +1,15 @@
 //! Charges decide which requests fail, so they must not differ between releases at one level, or between replicas.
 
 use bytes::Bytes;
+use proptest::strategy::{Strategy, ValueTree};
+use proptest::test_runner::TestRunner;
 use storage::Txn;
 
 use super::budgets::request;
 use super::replica::Replica;
+use crate::requests::{Times, requests};
+
+const NOW: u64 = 1_800_000_000_000;
 
 /// In a request, `#` stands for the numbers below 600.
 const SETUP: &[&str] = &[
@@ -80,14 +85,14 @@ fn charges(replica: &Replica, level: u32, commits_setup: bool) -> Vec<(u64, u64)
     let store = replica.store();
     let mut txn = store.begin();
     txn.set_level(level);
-    txn.set_entry(1, 1_800_000_000_000, 1);
+    txn.set_entry(1, NOW, 1);
     SETUP.iter().for_each(|line| _ = run(&mut txn, line));
     if commits_setup {
         store.commit(txn, Bytes::from_static(b"1")).unwrap();
         store.drain().unwrap();
         txn = store.begin();
     }
-    txn.set_entry(2, 1_800_000_000_000, 1);
+    txn.set_entry(2, NOW, 1);
     let charges = RELEASED.iter().map(|(line, _)| {
         let before = txn.savepoint();
         let charges = run(&mut txn, line);
@@ -110,5 +115,54 @@ fn level_5_charges_do_not_depend_on_batching_or_string_layout() {
     assert!(expected.iter().all(|(_, memory)| *memory > 0));
     for (number, commits_setup) in [(0, false), (1, false), (1, true)] {
         assert_eq!(charges(&Replica::new(number), 5, commits_setup), expected);
+    }
+}
+
+/// The reply and the exact usage of a request that is an entry of its own, or the limit that it exceeds.
+fn usage(txn: &mut Txn<'_>, index: u64, request: &[Bytes]) -> String {
+    txn.set_level(5);
+    txn.set_entry(index, NOW + index, index);
+    txn.select(0);
+    txn.set_author(index % 2);
+    txn.record_effects(index.is_multiple_of(3));
+    txn.steps().grant(20_000_000);
+    txn.steps().set_row_price(1);
+    let reply = talus_commands::attempt(txn, |txn| talus_commands::run(txn, request));
+    let steps = txn.steps();
+    let usage = match steps.exceeded() {
+        Some(resource) => format!("{resource:?}"),
+        None => format!("{:?} {reply:?}", [steps.budget(), steps.memory_used(), steps.disk_left()]),
+    };
+    steps.grant(u64::MAX);
+    usage
+}
+
+/// One replica applies everything in one transaction. The other commits each request, drains, and restarts with
+/// alternating string layouts.
+#[test]
+fn level_5_usage_of_random_requests_is_the_same_on_every_replica() {
+    let rows = (0..talus_commands::names().count()).filter_map(talus_commands::by_id);
+    let times = Times { now: NOW as i64, lives: 1..3000 };
+    let (strategy, mut runner) = (requests(rows, &times), TestRunner::deterministic());
+    let (warm, mut cold) = (Replica::new(0), Replica::new(1));
+    let warm_store = warm.store();
+    let mut batch = warm_store.begin();
+    for index in 1..=8000_u64 {
+        if index.is_multiple_of(1000) {
+            cold.store().drain().unwrap();
+            cold.store().flush().unwrap();
+            cold.reopen();
+        }
+        let (request, store) = (strategy.new_tree(&mut runner).unwrap().current(), cold.store());
+        let mut txn = store.begin();
+        assert_eq!(
+            usage(&mut txn, index, &request),
+            usage(&mut batch, index, &request),
+            "{request:?}"
+        );
+        store.commit(txn, index.to_string().into()).unwrap();
+        if index.is_multiple_of(20) {
+            store.drain().unwrap();
+        }
     }
 }
