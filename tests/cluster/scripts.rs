@@ -3,6 +3,7 @@
 use resp::Reply;
 
 use super::pubsub::{CHANNEL, hear, subscribe};
+use super::shards::{QUARTERS, await_steady};
 use super::sync::{OPTIONS, fill};
 use crate::processes::{Cluster, Node};
 
@@ -162,4 +163,37 @@ fn an_endless_read_can_be_killed_and_refuses_others_only_under_a_threshold() {
         assert_eq!(node.ask(&["SCRIPT", "KILL"]), Reply::OK);
         assert_eq!(node.ask(&["GET", "k"]), Reply::bulk("v"));
     }));
+}
+
+#[test]
+fn replicas_collect_garbage_at_the_same_points() {
+    const SCRIPT: &str = "for i = 1, 3000 do
+        local cycle = {('a'):rep(1e5), redis.call('LRANGE', 'sizes', -3, -1)} cycle.self = cycle
+        if i % 10 == 0 then redis.call('RPUSH', 'sizes', collectgarbage('count')) end
+    end return redis.call('LLEN', 'sizes')";
+    let cluster = Cluster::start(3);
+    assert_eq!(cluster.nodes[1].ask(&["EVAL", SCRIPT, "0"]), Reply::Integer(300));
+    cluster.assert_equal_digests();
+}
+
+#[test]
+fn many_loaded_scripts_reach_all_shards_and_survive_a_restart() {
+    let mut cluster = Cluster::start_with(1, &["--shards", "2"]);
+    await_steady(&cluster, 2);
+    let script = |number: i64| format!("return {number}, '{}'", " ".repeat(200_000));
+    let mut digests: Vec<_> = (0..35).map(|it| load(&cluster.nodes[0], &script(it))).collect();
+    cluster.nodes[0].kill();
+    cluster.nodes[0].restart();
+    cluster.await_health();
+    let node = &cluster.nodes[0];
+    digests.push(load(node, &script(35)));
+    for (number, digest) in (0..).zip(&digests) {
+        for key in QUARTERS {
+            assert_eq!(node.ask(&["EVALSHA", digest, "1", key]), Reply::Integer(number));
+        }
+    }
+    assert_eq!(node.ask(&["SCRIPT", "FLUSH"]), Reply::OK);
+    for key in QUARTERS {
+        assert!(node.say(&format!("EVALSHA {} 1 {key}", digests[0])).contains("NOSCRIPT"));
+    }
 }

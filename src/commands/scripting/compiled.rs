@@ -1,7 +1,7 @@
 //! Bytecode. A source is compiled once, when it enters the state, and that is charged.
 //!
-//! Each thread keeps the bytecode that it has loaded. Whether it must load some again differs between replicas, so
-//! that is charged to no budget; all that the state can have takes a fraction of a second.
+//! Each thread caches the bytecode that it has loaded. Cache misses differ between replicas, so the budget instead
+//! pays a fraction of the loading time for every call.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -10,15 +10,14 @@ use bytes::Bytes;
 use lua::Code;
 use storage::Steps;
 
+use super::rows;
 use super::scripts::Script;
 use super::source::{Digest, body};
-use super::{libraries, rows, scripts};
 use crate::Result;
 use crate::errors::refuse;
 
-/// All that the state can have, and half as much again. So much must be compiled, and paid for, before a thread has
-/// to load the same bytecode again for nothing; but shards that are each full of other scripts share this.
-const BYTES_MAX: usize = (scripts::BYTES_MAX + libraries::BYTES_MAX) * 3 / 2;
+/// The cache of a thread is cleared when it exceeds this size.
+const BYTES_MAX: usize = 24 << 20;
 /// A thread that must not take long loads so many bytes all the same, or it could never run ordinary scripts.
 const ORDINARY_BYTES: usize = 128 << 10;
 const BYTE_STEPS: usize = 4;
@@ -42,6 +41,9 @@ thread_local!(static CACHE: RefCell<Cache> = RefCell::default());
 
 /// The code of a script, ready to run on this thread.
 pub fn load(Script { digest, bytecode, .. }: &Script, steps: &Steps) -> Result<Code> {
+    if steps.is_calibrated() {
+        steps.spend_by_rule(bytecode.len() as u64)?;
+    }
     CACHE.with_borrow_mut(|cache| {
         if let Some(code) = cache.codes.get(digest) {
             return Ok(code.clone());
@@ -55,7 +57,21 @@ pub fn load(Script { digest, bytecode, .. }: &Script, steps: &Steps) -> Result<C
     })
 }
 
-/// The bytecode of a source whose [`lua::compile_steps`] were charged, or its syntax error.
+/// Charges the compilation of a source in advance, because it cannot be interrupted.
+pub fn charge(source: &[u8], steps: &Steps) -> Result<()> {
+    if !steps.is_calibrated() {
+        return Ok(steps.spend(lua::compile_steps(source))?);
+    }
+    // The estimate itself scans the source.
+    steps.spend(10 * source.len() as u64)?;
+    let cost = lua::CompileCost::of(source);
+    steps.spend(cost.steps)?;
+    steps.reserve(cost.bytes)?;
+    steps.release(cost.bytes);
+    Ok(())
+}
+
+/// The bytecode of a source that was [charged](charge), or its syntax error.
 pub fn compile(kind: Kind, source: &[u8]) -> Result<Bytes> {
     let (name, what) = match kind {
         Kind::Script => ("user_script", "script (new function)"),

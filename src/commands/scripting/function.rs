@@ -36,7 +36,7 @@ impl Write for Load {
         if self.replaces {
             libraries::delete(txn, |other| other == name)?;
         }
-        new.add(txn, |name| format!("ERR Library '{name}' already exists"))?;
+        libraries::add(txn, vec![new], |name| format!("ERR Library '{name}' already exists"))?;
         Ok(Reply::bulk(name))
     }
 }
@@ -210,9 +210,7 @@ impl Write for Restore {
             Policy::Append => false,
             Policy::Replace => restored.iter().any(|new| new.library.name == name),
         })?;
-        for new in restored {
-            new.add(txn, |name| format!("ERR Library {name} already exists"))?;
-        }
+        libraries::add(txn, restored, |name| format!("ERR Library {name} already exists"))?;
         Ok(Reply::OK)
     }
 }

@@ -13,6 +13,7 @@ use resp::{Reply, ReplyError};
 use storage::{Message, Restrictions, Steps, Txn, View};
 
 use super::Control;
+use super::memory::{self, Baseline, out_of_memory};
 use crate::acl::Caller;
 use crate::errors::refuse;
 use crate::{AdminVerb, Args, Command, Error, Group, Handler, Result, SessionVerb};
@@ -56,6 +57,7 @@ pub struct ScriptHost<'a, 's> {
     db: u32,
     level: u32,
     is_split: bool,
+    baseline: Baseline,
     /// Why it is aborted, if it is.
     reason: Error,
 }
@@ -63,11 +65,6 @@ pub struct ScriptHost<'a, 's> {
 /// The Redis version that scripts see. It affects what a log entry does, so it changes only with the feature level.
 pub fn redis_version_at(level: u32) -> &'static str {
     if level >= COMPATIBILITY_LEVEL { "7.4.0" } else { "7.2.4" }
-}
-
-pub fn out_of_memory() -> ReplyError {
-    let max = lua::MEMORY_BYTES_MAX;
-    refuse(format!("ERR the script allocates more than {max} bytes, and was not carried out"))
 }
 
 fn unknown_command() -> ReplyError {
@@ -92,9 +89,11 @@ impl<'a, 's> ScriptHost<'a, 's> {
     ) -> Result<Reply> {
         let (db, level, caller) = data.look(|view| (view.db(), view.level(), view.caller()));
         let is_split = data.look(|view| view.is_split());
+        let (baseline, reason) = (Baseline::of(data.steps()), Error::TooMuch);
         let mut host =
-            Self { data, may_write, declared, caller, db, level, is_split, reason: Error::TooMuch };
+            Self { data, may_write, declared, caller, db, level, is_split, baseline, reason };
         let reply = script(&mut host);
+        baseline.restore(host.data.steps());
         if let Data::Log(txn) = host.data {
             txn.select(db);
         }
@@ -272,6 +271,18 @@ impl Host for ScriptHost<'_, '_> {
 
     fn check_permission(&mut self, request: &[Bytes]) -> Result<Reply, Abort> {
         self.tell(self.is_permitted(request))
+    }
+
+    fn is_calibrated(&self) -> bool {
+        self.data.steps().is_calibrated()
+    }
+
+    fn set_memory(&mut self, bytes: usize) -> Result<(), Abort> {
+        self.baseline.set(self.data.steps(), bytes).map_err(|error| self.abort(error.into()))
+    }
+
+    fn memory_left(&self) -> Option<usize> {
+        memory::left(self.data.steps())
     }
 
     fn redis_version(&self) -> &'static str {

@@ -8,7 +8,8 @@ use resp::Reply;
 use storage::{Steps, Txn, View};
 
 use super::compiled::{self, Kind};
-use super::host::{out_of_memory, redis_version_at};
+use super::host::redis_version_at;
+use super::memory::{self, Baseline, out_of_memory};
 use super::rows;
 use super::scripts::{self, Script};
 use super::source::{Access, Digest, library_name, only_reads};
@@ -18,9 +19,12 @@ use crate::errors::refuse;
 const LIBRARIES: &[u8] = b"libraries";
 /// What the names of all their rows begin with.
 pub const ROWS: [&[u8]; 4] = [LIBRARIES, b"library/", b"bytecode/", b"function/"];
-pub const BYTES_MAX: usize = 8 << 20;
+/// Libraries are bounded because every shard receives all of them after each change.
+const BYTES_MAX: u64 = 16 << 20;
+const RELEASED_BYTES_MAX: u64 = 8 << 20;
 /// What registering the functions of a library may take. It is done again for every call.
-const LOAD_STEPS_MAX: u64 = 50_000_000;
+const LOAD_STEPS_MAX: u64 = 500_000_000;
+const RELEASED_LOAD_STEPS_MAX: u64 = 50_000_000;
 
 #[derive(Encode, Decode)]
 pub struct Library {
@@ -100,10 +104,23 @@ pub fn delete(txn: &mut Txn<'_>, is_meant: impl Fn(&str) -> bool) -> Result<bool
     rows::put_list(txn, LIBRARIES, &left).map(|()| !gone.is_empty())
 }
 
+/// Stores libraries. `taken` gives the error for a name that exists.
+pub fn add(txn: &mut Txn<'_>, new: Vec<NewLibrary>, taken: fn(&str) -> String) -> Result<()> {
+    // Below feature level 5, the list is read, written and charged for each library.
+    let batch = if txn.steps().is_calibrated() { new.len() } else { 1 };
+    let mut new = new.into_iter().peekable();
+    while new.peek().is_some() {
+        let mut all = all(&txn.view())?;
+        new.by_ref().take(batch).try_for_each(|library| library.add_to(&mut all, txn, taken))?;
+        rows::put_list(txn, LIBRARIES, &all)?;
+    }
+    Ok(())
+}
+
 impl NewLibrary {
     /// Compiles a source, and lets it register its functions.
     pub fn of(source: &Bytes, steps: &Steps, level: u32) -> Result<Self> {
-        steps.spend(lua::compile_steps(source))?;
+        compiled::charge(source, steps)?;
         let (name, digest) = (library_name(source)?, scripts::digest(source, steps)?);
         let bytecode = compiled::compile(Kind::Library, source)?;
         let functions = register(&lua::Code::load(&bytecode), steps, level)?;
@@ -111,22 +128,28 @@ impl NewLibrary {
             |it: &Function| rows::weight(&it.name) + it.description.as_ref().map_or(0, Vec::len);
         let weight =
             rows::weight(source) + bytecode.len() + functions.iter().map(weight_of).sum::<usize>();
+        steps.reserve(weight as u64)?;
         let library = Library { name, digest, functions, weight };
         Ok(Self { library, source: source.clone(), bytecode })
     }
 
-    /// Keeps it. `taken` says that there is one of its name.
-    pub fn add(self, txn: &mut Txn<'_>, taken: fn(&str) -> String) -> Result<()> {
+    /// Writes its rows and adds it to `all`.
+    fn add_to(
+        self,
+        all: &mut Vec<Library>,
+        txn: &mut Txn<'_>,
+        taken: fn(&str) -> String,
+    ) -> Result<()> {
         let Self { library, source, bytecode } = self;
-        let mut all = all(&txn.view())?;
+        txn.steps().spend(txn.steps().rate(0, 10 * all.len() as u64))?;
         if all.iter().any(|other| other.name == library.name) {
             return Err(refuse(taken(&library.name)).into());
         }
-        if weight(&all) + library.weight > BYTES_MAX {
-            return Err(refuse(format!(
-                "OOM libraries may take {BYTES_MAX} bytes; see FUNCTION DELETE"
-            ))
-            .into());
+        let max = txn.steps().rate(RELEASED_BYTES_MAX, BYTES_MAX);
+        if (weight(all) + library.weight) as u64 > max {
+            return Err(
+                refuse(format!("OOM libraries may take {max} bytes; see FUNCTION DELETE")).into()
+            );
         }
         let only_reads = only_reads(&source);
         for Function { name, flags, .. } in &library.functions {
@@ -141,12 +164,14 @@ impl NewLibrary {
         rows::put(txn, &source_row(&library.digest), (), &source)?;
         rows::put(txn, &bytecode_row(&library.digest), (), &bytecode)?;
         all.push(library);
-        rows::put_list(txn, LIBRARIES, &all)
+        Ok(())
     }
 }
 
 fn register(code: &lua::Code, steps: &Steps, level: u32) -> Result<Vec<Function>> {
-    let registered = lua::register(&mut Loading { steps, level, left: LOAD_STEPS_MAX }, code);
+    let (left, baseline) =
+        (steps.rate(RELEASED_LOAD_STEPS_MAX, LOAD_STEPS_MAX), Baseline::of(steps));
+    let registered = lua::register(&mut Loading { steps, level, left, baseline }, code);
     steps.check()?;
     let function = |it: lua::Registered| Function {
         name: it.name,
@@ -168,6 +193,7 @@ struct Loading<'s> {
     steps: &'s Steps,
     level: u32,
     left: u64,
+    baseline: Baseline,
 }
 
 impl Host for Loading<'_> {
@@ -178,6 +204,18 @@ impl Host for Loading<'_> {
 
     fn call(&mut self, _: &[Bytes]) -> Result<Reply, Abort> {
         Err(Abort::Host)
+    }
+
+    fn is_calibrated(&self) -> bool {
+        self.steps.is_calibrated()
+    }
+
+    fn set_memory(&mut self, bytes: usize) -> Result<(), Abort> {
+        self.baseline.set(self.steps, bytes).map_err(|_| Abort::Host)
+    }
+
+    fn memory_left(&self) -> Option<usize> {
+        memory::left(self.steps)
     }
 
     fn redis_version(&self) -> &'static str {

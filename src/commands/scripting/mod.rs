@@ -4,7 +4,7 @@
 //! * A script is one request of the log, and every replica runs it. One that cannot write is a read instead
 //!   ([`is_query`]), with the same answer.
 //! * What it wrote before an error of its own stays, as in Redis. Of one that exceeds a limit nothing stays.
-//! * Scripts and libraries are replicated state, in rows of the keyspace's own, and bounded.
+//! * Scripts and libraries are replicated state, in rows of the keyspace's own.
 
 mod compiled;
 mod control;
@@ -12,6 +12,7 @@ mod eval;
 mod function;
 mod host;
 mod libraries;
+mod memory;
 mod routing;
 mod rows;
 mod script;

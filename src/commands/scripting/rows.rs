@@ -70,10 +70,10 @@ pub struct Usage {
 impl Usage {
     /// That of a state.
     pub fn of(view: &View<'_>) -> Result<Self> {
-        let (scripts, libraries) = (scripts::all(view)?, libraries::all(view)?);
+        let ((scripts, script_bytes), libraries) = (scripts::usage(view)?, libraries::all(view)?);
         Ok(Self {
-            scripts: scripts.len(),
-            script_bytes: scripts::weight(&scripts),
+            scripts,
+            script_bytes,
             libraries: libraries.len(),
             functions: libraries.iter().map(|library| library.functions.len()).sum(),
             library_bytes: libraries::weight(&libraries),

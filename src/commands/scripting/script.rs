@@ -19,8 +19,8 @@ impl Parse for Load {
 
 impl Write for Load {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
-        let (script, _) = Script::of(&txn.view(), &self.0)?;
-        script.keep_loaded(txn)?;
+        let (script, is_kept) = Script::of(&txn.view(), &self.0)?;
+        script.keep_loaded(txn, is_kept)?;
         Ok(Reply::bulk(script.digest.to_vec()))
     }
 }

@@ -1,6 +1,10 @@
-//! The scripts that are kept: the bytecode of each in a row `script/<digest>`, and named in one of two lists.
+//! The scripts that are kept: the bytecode of each in a row `script/<digest>`.
 //!
-//! As in Redis 7.4, those of SCRIPT LOAD stay until SCRIPT FLUSH, and those of EVAL give way to newer ones.
+//! As in Redis 7.4, those of SCRIPT LOAD stay until SCRIPT FLUSH, and those of EVAL give way to newer ones. A list names
+//! the latter. From feature level 5, loaded scripts are only counted, so their number is unlimited and does not affect
+//! the cost of a load. Those that were loaded at a lower level stay in a second list.
+
+use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use storage::{Steps, Txn, View};
@@ -14,10 +18,14 @@ use crate::errors::refuse;
 const PREFIX: &[u8] = b"script/";
 const LOADED: &[u8] = b"scripts/loaded";
 const LOADED_BYTES_MAX: usize = 6 << 20;
+/// The number and weight of the loaded scripts that are in no list.
+const UNLISTED: &[u8] = b"scripts/unlisted";
 /// The oldest first.
 const EVALUATED: &[u8] = b"scripts/evaluated";
 const EVALUATED_BYTES_MAX: usize = 2 << 20;
-pub const BYTES_MAX: usize = LOADED_BYTES_MAX + EVALUATED_BYTES_MAX;
+/// From feature level 5, this many evaluated scripts stay, as in Redis, while they fit in [`RECENT_BYTES_MAX`].
+const RECENT_SCRIPTS: usize = 500;
+const RECENT_BYTES_MAX: usize = 64 << 20;
 
 /// Digest and weight.
 type Listed = (Digest, usize);
@@ -38,7 +46,7 @@ fn row(digest: &Digest) -> [u8; PREFIX.len() + size_of::<Digest>()] {
 
 /// The digest of a source.
 pub fn digest(source: &[u8], steps: &Steps) -> Result<Digest> {
-    steps.spend(2 * source.len() as u64)?;
+    steps.spend(steps.rate(2, 4) * source.len() as u64)?;
     Ok(lua::sha1_hex(source))
 }
 
@@ -60,7 +68,7 @@ impl Script {
         if let Some(kept) = Self::find(view, &digest)? {
             return Ok((kept, true));
         }
-        view.steps().spend(lua::compile_steps(source))?;
+        compiled::charge(source, view.steps())?;
         let access = Access::of(source)?;
         Ok((Self { digest, access, bytecode: compiled::compile(Kind::Script, source)? }, false))
     }
@@ -69,7 +77,7 @@ impl Script {
     pub fn keep_evaluated(&self, txn: &mut Txn<'_>) -> Result<()> {
         let mut evaluated = rows::list(&txn.view(), EVALUATED)?;
         self.add_to(txn, &mut evaluated)?;
-        while weight(&evaluated) > EVALUATED_BYTES_MAX {
+        while needs_eviction(&evaluated, txn.steps()) {
             rows::delete(txn, &row(&evaluated.remove(0).0))?;
             txn.note_evicted_script();
         }
@@ -77,7 +85,30 @@ impl Script {
     }
 
     /// Keeps it until all are flushed.
-    pub fn keep_loaded(&self, txn: &mut Txn<'_>) -> Result<()> {
+    pub fn keep_loaded(&self, txn: &mut Txn<'_>, is_kept: bool) -> Result<()> {
+        if !txn.steps().is_calibrated() {
+            return self.keep_listed(txn);
+        }
+        let (count, bytes) = unlisted(&txn.view())?;
+        // Scripts must not fill the rest of a full disk, but clients may need new ones to delete data.
+        if txn.restrictions.lacks_room && bytes > LOADED_BYTES_MAX {
+            return if is_kept { Ok(()) } else { self.keep_evaluated(txn) };
+        }
+        if is_kept {
+            let mut evaluated: Vec<Listed> = rows::list(&txn.view(), EVALUATED)?;
+            let Some(at) = evaluated.iter().position(|(digest, _)| *digest == self.digest) else {
+                return Ok(());
+            };
+            evaluated.remove(at);
+            rows::put_list(txn, EVALUATED, &evaluated)?;
+        } else {
+            rows::put(txn, &row(&self.digest), self.access, &self.bytecode)?;
+        }
+        rows::put(txn, UNLISTED, (count + 1, bytes + rows::weight(&self.bytecode)), b"")
+    }
+
+    /// SCRIPT LOAD below feature level 5.
+    fn keep_listed(&self, txn: &mut Txn<'_>) -> Result<()> {
         let is_this = |(digest, _): &Listed| *digest == self.digest;
         let mut loaded = rows::list(&txn.view(), LOADED)?;
         if loaded.iter().any(is_this) {
@@ -101,16 +132,51 @@ impl Script {
     }
 }
 
-pub fn all(view: &View<'_>) -> Result<Vec<Listed>> {
+fn needs_eviction(evaluated: &[Listed], steps: &Steps) -> bool {
+    match evaluated.len() {
+        ..=1 if steps.is_calibrated() => false,
+        2..=RECENT_SCRIPTS if steps.is_calibrated() => weight(evaluated) > RECENT_BYTES_MAX,
+        _ => weight(evaluated) > EVALUATED_BYTES_MAX,
+    }
+}
+
+/// The number and weight of all scripts.
+pub fn usage(view: &View<'_>) -> Result<(usize, usize)> {
+    let (listed, (count, bytes)) = (listed(view)?, unlisted(view)?);
+    Ok((listed.len() + count, weight(&listed) + bytes))
+}
+
+fn unlisted(view: &View<'_>) -> Result<(usize, usize)> {
+    Ok(rows::get(view, UNLISTED)?.map(|(totals, _)| totals).unwrap_or_default())
+}
+
+/// The digests of all scripts, from their rows.
+fn scan(view: &View<'_>) -> Result<Vec<Digest>> {
+    let (steps, mut digests) = (view.steps(), Vec::new());
+    view.for_each_system(PREFIX, |name, value| {
+        digests.extend(name.last_chunk::<{ size_of::<Digest>() }>().copied());
+        let charged = steps.spend(500 + value.len() as u64).and_then(|()| steps.reserve(80));
+        if charged.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+    steps.check()?;
+    Ok(digests)
+}
+
+fn listed(view: &View<'_>) -> Result<Vec<Listed>> {
     Ok([rows::list(view, LOADED)?, rows::list(view, EVALUATED)?].concat())
 }
 
-pub fn weight(list: &[Listed]) -> usize {
+fn weight(list: &[Listed]) -> usize {
     list.iter().map(|(_, weight)| weight).sum()
 }
 
 pub fn flush(txn: &mut Txn<'_>) -> Result<()> {
-    let all = all(&txn.view())?;
-    all.iter().try_for_each(|(digest, _)| rows::delete(txn, &row(digest)))?;
+    let digests = if txn.steps().is_calibrated() {
+        rows::delete(txn, UNLISTED)?;
+        scan(&txn.view())?
+    } else {
+        listed(&txn.view())?.into_iter().map(|(digest, _)| digest).collect()
+    };
+    digests.iter().try_for_each(|digest| rows::delete(txn, &row(digest)))?;
     [LOADED, EVALUATED].into_iter().try_for_each(|list| rows::delete(txn, list))
 }
