@@ -18,6 +18,7 @@ use bytes::Bytes;
 
 use super::collection::Collection;
 use super::hash::{Hash, HashMut};
+use super::members::hashed_keys;
 use super::sorted_set::{SortedSet, by_member, key_of};
 use super::tree::{Leaf, Pages};
 use crate::Millis;
@@ -157,11 +158,17 @@ impl HashMut<'_, '_> {
     pub(crate) fn remove_expired(&mut self, limit: u64) -> Result<u64> {
         let hash = self.read()?;
         let count = hash.expired.min(limit);
-        for (field, _) in hash.deadlines_in(0..count)? {
-            let place = self.0.now().find_name(self.0.pages(), &field)?;
-            self.0.replace(place, None)?;
-            self.note_expired(&field);
+        let expired = hash.deadlines_in(0..count)?;
+        let fields = expired.iter().map(|(field, _)| field);
+        if self.0.is_batch(expired.len()) {
+            self.0.remove_keys(hashed_keys(self.0.pages(), fields.clone())?)?;
+        } else {
+            for field in fields.clone() {
+                let place = self.0.now().find_name(self.0.pages(), field)?;
+                self.0.replace(place, None)?;
+            }
         }
+        fields.for_each(|field| self.note_expired(field));
         self.0.change_deadlines(|fields| fields.remove_members(0..count))?;
         self.note_deadlines()?;
         Ok(count)
@@ -176,7 +183,7 @@ impl HashMut<'_, '_> {
         Ok(())
     }
 
-    fn note_expired(&mut self, field: &[u8]) {
+    pub(super) fn note_expired(&mut self, field: &[u8]) {
         self.0.txn.state.touched.removed.expired_fields += 1;
         let (found, effects) = (&self.0.found, &mut self.0.txn.state.touched.effects);
         if effects.are_recorded {
@@ -191,6 +198,14 @@ impl HashMut<'_, '_> {
 
     /// Begins to keep deadlines, with those that some fields have already.
     pub(super) fn begin_deadlines(&mut self, fields: &[(Bytes, Millis)]) -> Result<()> {
+        if self.0.is_batch(fields.len()) {
+            self.0.begin_deadlines(&[], &[])?;
+            let names = hashed_keys(self.0.pages(), fields.iter().map(|(field, _)| field))?;
+            self.0.change_deadlines(|set| {
+                set.update_members(names, &mut |position, _| Some(fields[position].1 as f64))
+            })?;
+            return self.note_deadlines();
+        }
         let mut keys: Vec<_> =
             fields.iter().map(|(field, deadline)| key_of(*deadline as f64, field)).collect();
         keys.sort_unstable();

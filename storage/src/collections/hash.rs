@@ -1,8 +1,12 @@
 //! Hashes: fields and their values.
 
+mod batched;
+
 use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
+
+pub use batched::{FieldEdit, FieldState};
 
 use super::collection::{Collection, Open};
 use super::members::{HASH_BYTES, hashed};
@@ -73,7 +77,15 @@ impl Hash<'_> {
         if self.has_expired(field)? {
             return Ok(None);
         }
-        Ok(self.now.find_name(self.pages, field)?.kept_value())
+        let place = self.now.find_name(self.pages, field)?;
+        self.pages.steps().reserve(place.bytes() as u64)?;
+        Ok(place.kept_value())
+    }
+
+    /// Whether a field exists.
+    #[doc(hidden)]
+    pub fn contains(&self, field: &[u8]) -> Result<bool> {
+        Ok(!self.has_expired(field)? && self.now.find_name(self.pages, field)?.is_there)
     }
 
     /// The fields at some indexes, and their values: for random choices, which are then uniform.

@@ -5,12 +5,17 @@ use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
 
+use super::batch::{BATCH_MIN, Removal, Targets};
 use super::collection::{Collection, Open};
+use super::cost;
 use super::tree::Pages;
 use crate::error::Result;
 use crate::header::{Encoding, Kind};
 use crate::txn::Txn;
 use crate::view::View;
+
+/// A trimmed list of up to this size is rewritten, which also lets it become small again.
+const REWRITTEN_BYTES: u64 = 256 << 10;
 
 /// A list to read from; without elements, if there is none.
 pub struct List<'v> {
@@ -76,6 +81,32 @@ impl List<'_> {
         self.now.visit(self.pages, range, |_, value| f(value))
     }
 
+    /// Calls `f` with the indexes in a range at which `element` occurs, until it breaks. The range must exist.
+    /// Memory is reserved for those indexes, not for the elements that are compared.
+    #[doc(hidden)]
+    pub fn find(
+        &self,
+        element: &[u8],
+        range: Range<u64>,
+        is_backwards: bool,
+        mut f: impl FnMut(u64) -> ControlFlow<()>,
+    ) -> Result<()> {
+        let (steps, mut indexes) = (self.pages.steps(), range.clone());
+        let compare = |_: &[u8], value: &[u8]| {
+            steps.release(value.len() as u64);
+            let index = if is_backwards { indexes.next_back() } else { indexes.next() };
+            match index.filter(|_| value == element) {
+                Some(index) if steps.reserve(size_of::<u64>() as u64).is_ok() => f(index),
+                _ => ControlFlow::Continue(()),
+            }
+        };
+        match is_backwards {
+            true => self.now.visit_back(self.pages, range, compare)?,
+            false => self.now.visit(self.pages, range, compare)?,
+        }
+        steps.check()
+    }
+
     /// As [`List::for_each`], from the last one to the first.
     pub fn for_each_back(
         &self,
@@ -100,6 +131,7 @@ impl ListMut<'_, '_> {
             place.is_there = false;
             return self.0.replace(place, Some((b"", only.as_ref())));
         }
+        self.0.txn.steps().reserve(2 * cost::SLICE_BYTES * elements.len() as u64)?;
         let elements: Vec<_> = elements.iter().map(|value| (&b""[..], value.as_ref())).collect();
         self.0.insert(index, &elements)
     }
@@ -135,22 +167,49 @@ impl ListMut<'_, '_> {
         }
     }
 
+    /// Removes the elements at strictly ascending indexes, all of which must exist.
+    #[doc(hidden)]
+    pub fn remove_indexes(&mut self, indexes: &[u64]) -> Result<()> {
+        let runs = || indexes.chunk_by(|before, after| after - before == 1);
+        if self.0.is_batch(runs().count()) {
+            self.0.update(Targets::Indexes(indexes), &mut |_| Ok(Removal::Remove))?;
+            return self.shrink();
+        }
+        let is_scattered = self.0.txn.steps().is_calibrated() && runs().count() >= BATCH_MIN;
+        if let Some(page) = self.0.now().inline().filter(|_| is_scattered).cloned() {
+            let stays = |(index, _): &(u64, _)| indexes.binary_search(index).is_err();
+            let kept: Vec<_> = (0..).zip(page.elements()).filter(stays).map(|it| it.1).collect();
+            return self.0.splice(0..self.0.now().len, &kept);
+        }
+        runs().rev().try_for_each(|run| self.remove(run[0]..run[run.len() - 1] + 1))
+    }
+
     /// Removes all elements but those of a range, all of which must be there.
     pub fn keep(&mut self, range: Range<u64>) -> Result<()> {
         let len = self.0.now().len;
-        if range.end - range.start >= len / 2 {
+        let Some(kept) = self.worth_rewriting(range.clone())? else {
             self.remove(range.end..len)?;
             return self.remove(0..range.start);
-        }
-        // Less stays than goes: that is written anew, and the rest is given up as a whole.
-        let mut kept = Vec::new();
-        self.read().for_each(range, |element| {
-            kept.push(element);
-            ControlFlow::Continue(())
-        })?;
+        };
         self.0.become_small(Encoding::Listpack, &[])?;
         self.0.touch();
         self.insert(0, &kept)
+    }
+
+    /// The elements of a range, if writing them as a new list is cheaper than removing the pages of all others.
+    fn worth_rewriting(&self, range: Range<u64>) -> Result<Option<Vec<Bytes>>> {
+        let (len, count) = (self.0.now().len, range.end - range.start);
+        let bytes_max = self.0.txn.steps().rate(u64::MAX, REWRITTEN_BYTES + len);
+        let (mut kept, mut bytes) = (Vec::new(), cost::HANDLE_BYTES * count);
+        if count >= len / 2 || bytes > bytes_max {
+            return Ok(None);
+        }
+        self.read().for_each(range, |element| {
+            bytes += element.len() as u64;
+            kept.push(element);
+            if bytes > bytes_max { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        })?;
+        Ok((bytes <= bytes_max).then_some(kept))
     }
 
     /// Makes the list large if so many elements more, or bytes, would not fit into a small one.

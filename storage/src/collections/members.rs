@@ -7,24 +7,62 @@ use std::ops::ControlFlow;
 use bytes::{Buf, Bytes};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::batch::Keys;
 use super::collection::{Collection, Open};
+use super::cost;
 use super::page::{Key, key_with};
 use super::tree::{Pages, Place};
 use crate::error::Result;
 use crate::header::{Encoding, integer};
+use crate::view::View;
 
 /// Bytes of a hash at the beginning of a key: enough to spread the names, which follow.
 pub(super) const HASH_BYTES: usize = 4;
 
 /// The key of a name in a large collection.
 pub(super) fn hashed(pages: &dyn Pages, name: &[u8]) -> Key {
-    let hash = (xxh3_64_with_seed(name, pages.hash_seed()) >> 32) as u32;
-    key_with(&hash.to_be_bytes(), name)
+    key_with(&hash_of(pages, name), name)
+}
+
+/// The prefix of that key.
+pub(super) fn hash_of(pages: &dyn Pages, name: &[u8]) -> [u8; HASH_BYTES] {
+    ((xxh3_64_with_seed(name, pages.hash_seed()) >> 32) as u32).to_be_bytes()
+}
+
+/// The keys of names for a batch, tagged with their positions.
+pub(super) fn hashed_keys(
+    pages: &dyn Pages,
+    names: impl IntoIterator<Item: AsRef<[u8]>>,
+) -> Result<Keys> {
+    let mut keys = Keys::default();
+    for (position, name) in names.into_iter().enumerate() {
+        keys.push(pages.steps(), &hash_of(pages, name.as_ref()), name.as_ref(), position)?;
+    }
+    Ok(keys)
 }
 
 /// The key of an integer in a set of them.
 pub(super) fn ordered(number: i64) -> [u8; 8] {
     (number as u64 ^ 1 << 63).to_be_bytes()
+}
+
+impl View<'_> {
+    /// The positions of fields or members in the order in which a large collection stores them, if there are enough
+    /// for lookups in that order to be faster.
+    #[doc(hidden)]
+    pub fn lookup_order(&self, names: &[Bytes]) -> Result<Option<Vec<usize>>> {
+        const NAMES_MIN: usize = 512;
+        let (steps, count) = (self.steps(), names.len() as u64);
+        if names.len() < NAMES_MIN || !steps.is_calibrated() {
+            return Ok(None);
+        }
+        let bytes: u64 = names.iter().map(|name| name.len() as u64).sum();
+        steps.spend(cost::NAME_SORTED * count + crate::steps::read(bytes))?;
+        steps.reserve(cost::HANDLE_BYTES * count)?;
+        let mut order: Vec<usize> = (0..names.len()).collect();
+        order.sort_by_cached_key(|at| u32::from_be_bytes(hash_of(self, &names[*at])));
+        Ok(Some(order))
+    }
 }
 
 impl Collection {
@@ -149,6 +187,13 @@ impl Open<'_, '_> {
         elements: impl Iterator<Item = (&'e [u8], &'e [u8])>,
     ) -> Result<()> {
         let pages = self.pages();
+        if pages.steps().is_calibrated() {
+            let mut values = Vec::new();
+            let names = elements.inspect(|(_, value)| values.push(*value)).map(|(name, _)| name);
+            let keys = hashed_keys(pages, names)?;
+            pages.steps().reserve(cost::SLICE_BYTES * values.len() as u64)?;
+            return self.load(Encoding::Hashtable, keys, &values);
+        }
         let mut elements: Vec<_> =
             elements.map(|(name, value)| (hashed(pages, name), value)).collect();
         elements.sort_unstable();

@@ -21,13 +21,17 @@
 //!   part of the replicated state ([`crate::Encoding`]); once it is large, it stays so. Lists may go back,
 //!   since that shows nowhere but there.
 
+mod batch;
 mod collection;
+mod cost;
+pub(crate) mod document;
 mod edits;
 mod field_deadlines;
 mod hash;
 mod list;
 mod members;
 mod page;
+mod recent;
 mod set;
 mod sorted_set;
 mod stream;
@@ -41,9 +45,10 @@ use std::ops::Range;
 
 pub(crate) use collection::Collection;
 pub(crate) use edits::{edits, join_edits, merge};
-pub use hash::{Hash, HashMut};
+pub use hash::{FieldEdit, FieldState, Hash, HashMut};
 pub use list::{List, ListMut};
 pub(crate) use page::{PAGE_BYTES, common_prefix};
+pub(crate) use recent::RecentPages;
 pub use set::{Set, SetMut};
 pub use sorted_set::{SortedSet, SortedSetMut};
 pub use stream::{Consumer, Fields, Group, Pending, Stream, StreamFacts, StreamId, StreamMut};
@@ -85,7 +90,10 @@ pub(crate) fn whole_page(row: Option<Row>, steps: &Steps, home: &Home, id: u64) 
     let row = row.filter(|row| !row.value().is_empty());
     let row = row.ok_or_else(|| damaged("collection", missing()))?;
     steps.pay_for(|| RowId::Page(home.generation, id))?;
-    steps.hold(row.value().len().saturating_sub(page::PAGE_BYTES) as u64)?;
+    // The page must fit into memory, but only what a caller keeps of it stays charged.
+    let excess = row.value().len().saturating_sub(page::PAGE_BYTES) as u64;
+    steps.hold(excess)?;
+    steps.release(excess);
     Ok(row)
 }
 

@@ -17,6 +17,8 @@ pub(crate) const PAGE_BYTES: usize = 2048;
 
 /// From this length on a page has wide ends.
 const NARROW_BYTES_MAX: usize = u16::MAX as usize;
+/// The size of a wide end.
+const END_BYTES_MAX: usize = 4;
 
 /// The bytes of a page, to read from.
 #[derive(Debug, Clone, Copy)]
@@ -143,7 +145,7 @@ impl<'a> Page<'a> {
 
 /// The beginning of a key as a number: most keys differ there.
 #[inline]
-fn head(key: &[u8]) -> u64 {
+pub(super) fn head(key: &[u8]) -> u64 {
     if let Some(head) = key.first_chunk() {
         return u64::from_be_bytes(*head);
     }
@@ -193,24 +195,84 @@ where
     let bytes = |(key, value): (&[u8], &[u8])| prefix_bytes(key) + key.len() + value.len();
     let (len, total) =
         elements.clone().fold((0, 0), |(len, total), element| (len + 1, total + bytes(element)));
-    let (mut page, mut end) = (Vec::with_capacity(2 + 2 * len + total), 0);
+    let (mut page, mut end) = (Vec::with_capacity(2 + END_BYTES_MAX * len + total), 0);
     let width = start(&mut page, len, total);
     for element in elements.clone() {
         end += bytes(element);
         put_end(&mut page, end, width);
     }
     for (key, value) in elements {
-        match prefix_bytes(key) {
-            1 => page.push(key.len() as u8),
-            _ => {
-                page.push(255);
-                page.extend_from_slice(&(key.len() as u32).to_be_bytes());
-            }
-        }
-        page.extend_from_slice(key);
-        page.extend_from_slice(value);
+        put_body(&mut page, key, value);
     }
     page
+}
+
+#[inline]
+fn put_body(page: &mut Vec<u8>, key: &[u8], value: &[u8]) {
+    match prefix_bytes(key) {
+        1 => page.push(key.len() as u8),
+        _ => {
+            page.push(255);
+            page.extend_from_slice(&(key.len() as u32).to_be_bytes());
+        }
+    }
+    page.extend_from_slice(key);
+    page.extend_from_slice(value);
+}
+
+/// Any number of elements, from which pages are cut.
+pub(super) struct Builder {
+    /// Where each body begins, and where the last one ends.
+    offsets: Vec<usize>,
+    bodies: Vec<u8>,
+}
+
+impl Builder {
+    pub fn new() -> Self {
+        let mut offsets = Vec::with_capacity(PAGE_BYTES / 8);
+        offsets.push(0);
+        Self { offsets, bodies: Vec::with_capacity(PAGE_BYTES) }
+    }
+
+    pub fn push(&mut self, key: &[u8], value: &[u8]) {
+        put_body(&mut self.bodies, key, value);
+        self.offsets.push(self.bodies.len());
+    }
+
+    /// Appends elements of a page.
+    pub fn extend(&mut self, page: &Page<'_>, elements: Range<usize>) {
+        let (from, before) = (page.end(elements.start), self.bodies.len());
+        self.bodies.extend_from_slice(&page.bodies[from..page.end(elements.end)]);
+        self.offsets.extend(elements.map(|index| before + page.end(index + 1) - from));
+    }
+
+    pub fn count(&self) -> usize {
+        self.offsets.len() - 1
+    }
+
+    pub fn key(&self, index: usize) -> &[u8] {
+        split(&self.bodies[self.offsets[index]..]).0
+    }
+
+    /// The bytes that the elements from `index` on take in a page.
+    pub fn bytes_from(&self, index: usize) -> usize {
+        self.bodies.len() - self.offsets[index] + 2 * (self.count() - index)
+    }
+
+    /// Encodes some of the elements as a page.
+    pub fn page(&self, elements: Range<usize>) -> Vec<u8> {
+        let (from, to) = (self.offsets[elements.start], self.offsets[elements.end]);
+        let mut page = Vec::with_capacity(2 + END_BYTES_MAX * elements.len() + to - from);
+        let width = start(&mut page, elements.len(), to - from);
+        elements.for_each(|index| put_end(&mut page, self.offsets[index + 1] - from, width));
+        page.extend_from_slice(&self.bodies[from..to]);
+        page
+    }
+
+    pub fn clear(&mut self) {
+        self.offsets.truncate(1);
+        self.bodies.clear();
+    }
 }
 
 /// Bytes that tell how long a key is.
@@ -227,23 +289,34 @@ pub(crate) fn join(parts: &[Part<'_>]) -> Vec<u8> {
 
 /// Puts a page of parts of others behind what is there.
 pub(crate) fn join_to(page: &mut Vec<u8>, parts: &[Part<'_>]) {
+    let bytes_max = |part: &Part<'_>| END_BYTES_MAX * part.1.len() + bodies(part).len();
+    page.reserve(2 + parts.iter().map(bytes_max).sum::<usize>());
+    join_ends_to(page, parts);
+    parts.iter().for_each(|part| page.extend_from_slice(bodies(part)));
+}
+
+/// The bodies of a part's elements.
+#[inline]
+pub(super) fn bodies<'a>((page, elements): &Part<'a>) -> &'a [u8] {
+    &page.bodies[page.end(elements.start)..page.end(elements.end)]
+}
+
+/// Appends what precedes the bodies in a page of these parts.
+#[inline]
+pub(super) fn join_ends_to(page: &mut Vec<u8>, parts: &[Part<'_>]) {
     let len = parts.iter().map(|(_, elements)| elements.len()).sum();
-    let bytes = |(page, elements): &Part<'_>| page.end(elements.end) - page.end(elements.start);
+    let bytes = |part: &Part<'_>| bodies(part).len();
     let width = start(page, len, parts.iter().map(bytes).sum());
     let mut before = 0;
     for part in parts {
         put_ends(page, part, before, width);
         before += bytes(part);
     }
-    for (part, elements) in parts {
-        page.extend_from_slice(&part.bodies[part.end(elements.start)..part.end(elements.end)]);
-    }
 }
 
 /// Begins a page with so much in it, and tells the width of its ends.
 fn start(page: &mut Vec<u8>, len: usize, body_bytes: usize) -> usize {
     let width = width(2 + 2 * len + body_bytes);
-    page.reserve(2 + width * len + body_bytes);
     let len = u16::try_from(len).expect("whoever has more makes several pages");
     page.extend_from_slice(&len.to_be_bytes());
     width

@@ -5,8 +5,10 @@ use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
 
+use super::batch::{Edit, Removal, Targets};
 use super::collection::{Collection, Open};
-use super::members::{hashed, ordered};
+use super::cost;
+use super::members::{HASH_BYTES, hashed, hashed_keys, ordered};
 use super::tree::Pages;
 use crate::error::Result;
 use crate::header::{Encoding, Kind, integer};
@@ -177,12 +179,46 @@ impl SetMut<'_, '_> {
         Ok(member)
     }
 
+    /// Removes members, and returns how many existed.
+    #[doc(hidden)]
+    pub fn remove_all(&mut self, members: &[Bytes]) -> Result<u64> {
+        let before = self.0.now().len;
+        if self.0.is_batch(members.len()) {
+            self.0.remove_keys(hashed_keys(self.0.pages(), members)?)?;
+        } else {
+            members.iter().try_for_each(|member| self.remove(member).map(drop))?;
+        }
+        Ok(before - self.0.now().len)
+    }
+
+    /// Removes the members at strictly ascending indexes, all of which must exist. Returns the last one first.
+    #[doc(hidden)]
+    pub fn remove_indexes(&mut self, indexes: &[u64]) -> Result<Vec<Bytes>> {
+        self.0.txn.steps().reserve(cost::HANDLE_BYTES * indexes.len() as u64)?;
+        if !self.0.is_batch(indexes.len()) {
+            let backwards = indexes.iter().rev();
+            return backwards.filter_map(|index| self.remove_at(*index).transpose()).collect();
+        }
+        let mut members = Vec::with_capacity(indexes.len());
+        self.0.update(Targets::Indexes(indexes), &mut |found| {
+            found.steps.pass(found.key.len())?;
+            members.push(Bytes::copy_from_slice(&found.key[HASH_BYTES..]));
+            Ok(Removal::Remove)
+        })?;
+        members.reverse();
+        Ok(members)
+    }
+
     /// Adds members, at least one, and returns how many are new.
     pub fn insert_all(&mut self, members: &[Bytes]) -> Result<u64> {
         let before = self.0.now().len;
         self.expect(members.len(), &members[0])?;
         if before == 0 && self.0.now().encoding == Encoding::Hashtable {
             self.replace(Encoding::Hashtable, members)?;
+        } else if self.0.is_batch(members.len()) {
+            self.0.update_keys(hashed_keys(self.0.pages(), members)?, &mut |found| {
+                Ok(if found.value.is_some() { Edit::Keep } else { Edit::Put(&b""[..]) })
+            })?;
         } else {
             for member in members {
                 self.insert(member)?;

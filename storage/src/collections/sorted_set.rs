@@ -1,12 +1,14 @@
 //! Sorted sets: members in the order of their scores, those of one score in the order of their bytes.
 
+mod batched;
+
 use std::borrow::Cow;
 use std::ops::{ControlFlow, Range};
 
 use bytes::{Buf, Bytes};
 
 use super::collection::{Collection, Open};
-use super::members::hashed;
+use super::members::{HASH_BYTES, hashed};
 use super::page::{Key, key_with};
 use super::tree::{Pages, Place};
 use crate::error::Result;
@@ -51,7 +53,7 @@ fn score_bytes<'e>(key: &'e [u8], value: &'e [u8]) -> &'e [u8] {
     if value.is_empty() { &key[..SCORE_BYTES] } else { value }
 }
 
-fn score_in(key: &[u8]) -> f64 {
+pub(super) fn score_in(key: &[u8]) -> f64 {
     let bits = key.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes));
     f64::from_bits(if bits >> 63 == 1 { bits ^ 1 << 63 } else { !bits })
 }
@@ -180,6 +182,22 @@ impl<'v> SortedSet<'v> {
         })
     }
 
+    /// Calls `f` with all members until it breaks. From feature level 5, a large set uses the order of hashes, so
+    /// that looking the members up in another collection reads its pages sequentially.
+    #[doc(hidden)]
+    pub fn for_each_unordered(
+        &self,
+        mut f: impl FnMut(Bytes, f64) -> ControlFlow<()>,
+    ) -> Result<()> {
+        if self.now.inline().is_some() || !self.pages.steps().is_calibrated() {
+            return self.for_each(0..self.len(), f);
+        }
+        self.now.walk_scores(self.pages, 0, |mut key, score| {
+            key.advance(HASH_BYTES);
+            f(key, score_in(&score))
+        })
+    }
+
     /// Calls `f` with about `count` members from a cursor on, and returns the next cursor. Both start
     /// and end are 0.
     pub fn scan(&self, cursor: u64, count: usize, mut f: impl FnMut(Bytes, f64)) -> Result<u64> {
@@ -236,14 +254,19 @@ impl SortedSetMut<'_, '_> {
     /// Puts members, all different, into a sorted set that has none.
     pub fn fill(&mut self, members: &[(Bytes, f64)]) -> Result<()> {
         self.0.touch();
+        let limits = self.limits();
+        let is_large = !limits.allow(Limit::SortedSetMembers, members.len())
+            || members.iter().any(|(member, _)| !limits.allow(Limit::SortedSetBytes, member.len()));
+        if is_large && self.0.txn.steps().is_calibrated() {
+            self.become_large(&[])?;
+            let names = members.iter().map(|(member, _)| &member[..]);
+            return self.update_all(names, |position, _| Some(members[position].1));
+        }
         let element = |(member, score): &(Bytes, f64)| (key_of(*score, member), value_of(*score));
         let mut sorted: Vec<_> = members.iter().map(element).collect();
         sorted.sort_unstable();
         let mut elements: Vec<_> = sorted.iter().map(|(key, value)| (&key[..], *value)).collect();
-        let limits = self.limits();
-        let are_short =
-            || members.iter().all(|(member, _)| limits.allow(Limit::SortedSetBytes, member.len()));
-        if !limits.allow(Limit::SortedSetMembers, members.len()) || !are_short() {
+        if is_large {
             return self.become_large(&elements);
         }
         elements.iter_mut().for_each(|(_, value)| *value = b"");
@@ -353,7 +376,9 @@ impl Open<'_, '_> {
             1 => return self.remove_at(self.now().at(self.pages(), range.start)?),
             _ => {}
         }
-        if self.now().inline().is_none() {
+        if self.is_batch((range.end - range.start) as usize) {
+            self.forget_scores(range.clone())?;
+        } else if self.now().inline().is_none() {
             let mut members = Vec::new();
             self.members().for_each(range.clone(), |member, _| {
                 members.push(member);

@@ -1,5 +1,7 @@
 //! Trees against models: what is in them, and what they look like.
 
+mod batches;
+
 use std::collections::{BTreeMap, HashMap};
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;

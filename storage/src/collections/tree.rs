@@ -14,6 +14,7 @@ use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
 
+use super::cost;
 use super::page::{self, Page};
 use crate::Millis;
 use crate::error::Result;
@@ -129,6 +130,12 @@ impl Place {
         self.above.iter().map(before).sum::<u64>() + self.at as u64
     }
 
+    /// The index of the element as a range, which is empty if it does not exist.
+    pub fn range(&self) -> Range<u64> {
+        let index = self.index();
+        index..index + u64::from(self.is_there)
+    }
+
     /// How long key and value are together, if it is there.
     pub fn bytes(&self) -> usize {
         if self.is_there { self.leaf.page().body(self.at).len() } else { 0 }
@@ -233,6 +240,8 @@ impl Tree {
             Self::Inline(leaf) => return Ok(Place::begin(Vec::new(), 0, leaf.clone())),
             Self::Rows { root, height } => (*root, *height),
         };
+        let steps = pages.steps();
+        steps.spend(steps.rate(0, cost::INNER_PAGE * u64::from(height)))?;
         let mut above = Vec::with_capacity(height.into());
         for _ in 0..height {
             let row = pages.page(home, id)?;
@@ -252,11 +261,9 @@ impl Tree {
         pages: &dyn Pages,
         home: &Home,
         among: (Range<u64>, u64),
-        mut f: impl FnMut(Bytes, Bytes) -> ControlFlow<()>,
+        f: impl FnMut(Bytes, Bytes) -> ControlFlow<()>,
     ) -> Result<()> {
-        self.visit(pages, home, among, Row::share, |shared, key, value| {
-            f(shared.slice_ref(key), shared.slice_ref(value))
-        })
+        self.visit(pages, home, among, Row::share, sharing(pages.steps(), f))
     }
 
     /// The same with elements that are only lent, and what `of_row` has made of the row in which they are.
@@ -290,18 +297,30 @@ impl Tree {
         &self,
         pages: &dyn Pages,
         home: &Home,
+        among: (Range<u64>, u64),
+        f: impl FnMut(Bytes, Bytes) -> ControlFlow<()>,
+    ) -> Result<()> {
+        self.visit_back(pages, home, among, Row::share, sharing(pages.steps(), f))
+    }
+
+    /// As [`Tree::visit`], from the last element of the range to the first.
+    pub fn visit_back<R>(
+        &self,
+        pages: &dyn Pages,
+        home: &Home,
         (range, len): (Range<u64>, u64),
-        mut f: impl FnMut(Bytes, Bytes) -> ControlFlow<()>,
+        of_row: impl Fn(&Row) -> R,
+        mut f: impl FnMut(&R, &[u8], &[u8]) -> ControlFlow<()>,
     ) -> Result<()> {
         let (mut end, steps) = (range.end.min(len), pages.steps());
         while range.start < end {
             let Place { leaf, at, .. } = self.at(pages, home, end - 1, len)?;
-            let (page, shared) = (leaf.page(), leaf.row.share());
+            let (page, row) = (leaf.page(), of_row(&leaf.row));
             let from = (at + 1).saturating_sub((end - range.start) as usize);
             for at in (from..=at).rev() {
                 let (key, value) = page.element(at);
                 steps.pass(key.len() + value.len())?;
-                if f(shared.slice_ref(key), shared.slice_ref(value)).is_break() {
+                if f(&row, key, value).is_break() {
                     return Ok(());
                 }
             }
@@ -321,6 +340,18 @@ impl Tree {
             Self::Inline(_) => Ok(()),
             Self::Rows { root, height } => each_page(pages, home, *root, *height, f),
         }
+    }
+}
+
+/// Gives `f` elements that it may keep, and reserves the memory for that.
+fn sharing(
+    steps: &Steps,
+    mut f: impl FnMut(Bytes, Bytes) -> ControlFlow<()>,
+) -> impl FnMut(&Bytes, &[u8], &[u8]) -> ControlFlow<()> {
+    move |row, key, value| {
+        // An exceeded limit is sticky, so the next charge reports it.
+        let _ = steps.reserve(cost::HANDLE_BYTES);
+        f(row.slice_ref(key), row.slice_ref(value))
     }
 }
 

@@ -4,8 +4,13 @@
 //! part of the range; coming back, each page tells its parent what is to be in its place: itself, several
 //! pages if it had to be cut, none if it is empty.
 
+mod batched;
+#[cfg(test)]
+mod tests;
+
 use std::ops::Range;
 
+use super::cost;
 use super::page::{self, PAGE_BYTES, Page, Part};
 use super::tree::{Place, Step, Tree, child, child_for};
 use crate::collections::Pages;
@@ -19,6 +24,8 @@ use crate::txn::Txn;
 const SMALL_BYTES: usize = PAGE_BYTES / 4;
 /// What two pages may have together, so that the next insert does not cut them again.
 const JOINED_BYTES_MAX: usize = PAGE_BYTES / 4 * 3;
+/// Above this length, avoiding copies of a leaf matters more than cutting it quickly.
+const LONG_BYTES: usize = 256 << 10;
 
 /// A child of an inner page, before it is written there.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,6 +35,13 @@ struct Child {
     count: u64,
     /// How long its page is.
     bytes: usize,
+}
+
+impl Child {
+    /// The value of its element in the parent.
+    fn value(&self) -> [u8; 16] {
+        (u128::from(self.id) << 64 | u128::from(self.count)).to_be_bytes()
+    }
 }
 
 /// Where a tree grows: there its pages are cut so that full ones stay behind.
@@ -80,7 +94,12 @@ impl Writer<'_, '_> {
             top = self.put(id, &inner_page(&top), *height + 1, grows);
             *height += 1;
         }
-        match top.first() {
+        self.set_root(top.first(), root, height)
+    }
+
+    /// Makes `top` the root, or an empty leaf if no page is left.
+    fn set_root(&mut self, top: Option<&Child>, root: &mut u64, height: &mut u8) -> Result<()> {
+        match top {
             Some(only) => *root = only.id,
             None => (*root, *height) = (self.new_page(Page::EMPTY), 0),
         }
@@ -96,6 +115,9 @@ impl Writer<'_, '_> {
         place: Place,
         new: Page<'_>,
     ) -> Result<()> {
+        if new.bytes_of(&(0..new.len)) > PAGE_BYTES {
+            return self.splice(tree, len, place.range(), new);
+        }
         let (page, from) = (place.leaf.page(), place.at);
         let to = from + usize::from(place.is_there);
         let key = self.home.row(place.id);
@@ -114,8 +136,7 @@ impl Writer<'_, '_> {
         }
         self.txn.scratch = row;
         if !stays {
-            let index = place.index();
-            return self.splice(tree, len, index..index + u64::from(place.is_there), new);
+            return self.splice(tree, len, place.range(), new);
         }
         if new.len != to - from {
             let change = if is_shorter { -1 } else { (new.len + from - to) as i64 };
@@ -160,6 +181,9 @@ impl Writer<'_, '_> {
         if height == 0 {
             let (from, to) = (range.start as usize, range.end as usize);
             let parts = [(page, 0..from), (new, 0..new.len), (page, to..page.len)];
+            if parts.iter().any(|part| page::bodies(part).len() > LONG_BYTES) {
+                return Ok(self.put_long_leaf(id, &parts, grows));
+            }
             return Ok(self.put(id, &page::join(&parts), 0, grows));
         }
         let (children, changed) = self.change_children(&page, height - 1, range, new, grows)?;
@@ -267,7 +291,7 @@ impl Writer<'_, '_> {
             return vec![described(id, bytes, height)];
         }
         let mut children = Vec::new();
-        for elements in cut(&page, least, grows) {
+        for elements in cut(page.len, |elements| page.bytes_of(elements), least, grows) {
             let id = if elements.start == 0 { id } else { self.new_id() };
             let part = page::join(&[(page, elements.clone())]);
             self.write(id, &part);
@@ -281,8 +305,41 @@ impl Writer<'_, '_> {
         children
     }
 
+    /// Writes the same rows as [`Writer::put`] for the joined parts, but copies each element only once.
+    fn put_long_leaf<'p>(&mut self, id: u64, parts: &[Part<'p>; 3], grows: Grows) -> Vec<Child> {
+        let slice = |range: &Range<usize>| -> [Part<'p>; 3] {
+            let mut before = 0;
+            parts.clone().map(|(page, own)| {
+                let [start, end] = [range.start, range.end]
+                    .map(|at| own.start + at.saturating_sub(before).min(own.len()));
+                before += own.len();
+                (page, start..end)
+            })
+        };
+        let bytes_of = |range: &Range<usize>| -> usize {
+            slice(range).iter().map(|(page, elements)| page.bytes_of(elements)).sum()
+        };
+        let keys: Vec<_> =
+            parts.iter().flat_map(|(page, own)| own.clone().map(|at| page.key(at))).collect();
+        let mut children = Vec::new();
+        for elements in cut(keys.len(), bytes_of, 1, grows) {
+            let (id, separator) = match elements.start {
+                0 => (id, Vec::new()),
+                at => (self.new_id(), between(keys[at - 1], keys[at]).to_vec()),
+            };
+            let (parts, mut ends) = (slice(&elements), Vec::new());
+            page::join_ends_to(&mut ends, &parts);
+            let [left, new, right] = parts.each_ref().map(page::bodies);
+            let row = Row::concat(&self.home.row(id), &[&ends, left, new, right]);
+            let (count, bytes) = (elements.len() as u64, row.value().len());
+            self.txn.put_row(Column::Pages, row);
+            children.push(Child { separator, id, count, bytes });
+        }
+        children
+    }
+
     fn delete_all(&mut self, id: u64, height: u8) -> Result<()> {
-        self.txn.steps().spend(steps::PAGE_REMOVED)?;
+        self.txn.steps().spend(self.txn.steps().rate(steps::PAGE_REMOVED, cost::PAGE_REMOVED))?;
         if height > 0 {
             let row = self.txn.page(&self.home, id)?;
             let inner = Page::new(row.value());
@@ -353,10 +410,7 @@ fn described(id: u64, bytes: &[u8], height: u8) -> Child {
 }
 
 fn inner_page(children: &[Child]) -> Vec<u8> {
-    let values: Vec<[u8; 16]> = children
-        .iter()
-        .map(|child| (u128::from(child.id) << 64 | u128::from(child.count)).to_be_bytes())
-        .collect();
+    let values: Vec<[u8; 16]> = children.iter().map(Child::value).collect();
     let keys = children.iter().map(|child| &child.separator[..]);
     page::of(keys.zip(values.iter().map(|value| &value[..])))
 }
@@ -373,15 +427,20 @@ fn least(height: u8) -> usize {
 }
 
 /// Where a page that is too long is cut, so that each part has `least` elements or more.
-fn cut(page: &Page<'_>, least: usize, grows: Grows) -> Vec<Range<usize>> {
-    let total = page.bytes_of(&(0..page.len));
+fn cut(
+    len: usize,
+    bytes_of: impl Fn(&Range<usize>) -> usize,
+    least: usize,
+    grows: Grows,
+) -> Vec<Range<usize>> {
+    let total = bytes_of(&(0..len));
     let parts = total.div_ceil(PAGE_BYTES).max(2);
     let limit = if grows == Grows::Within { total.div_ceil(parts) } else { PAGE_BYTES - 2 };
     let mut cuts = Vec::with_capacity(parts);
     if grows == Grows::Left {
-        let mut end = page.len;
-        for start in (least..=page.len - least).rev() {
-            if end - start >= least && page.bytes_of(&(start - 1..end)) > limit {
+        let mut end = len;
+        for start in (least..=len - least).rev() {
+            if end - start >= least && bytes_of(&(start - 1..end)) > limit {
                 cuts.push(start..end);
                 end = start;
             }
@@ -391,12 +450,12 @@ fn cut(page: &Page<'_>, least: usize, grows: Grows) -> Vec<Range<usize>> {
         return cuts;
     }
     let mut start = 0;
-    for end in least..=page.len - least {
-        if end - start >= least && page.bytes_of(&(start..end + 1)) > limit {
+    for end in least..=len - least {
+        if end - start >= least && bytes_of(&(start..end + 1)) > limit {
             cuts.push(start..end);
             start = end;
         }
     }
-    cuts.push(start..page.len);
+    cuts.push(start..len);
     cuts
 }

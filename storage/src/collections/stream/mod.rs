@@ -25,7 +25,9 @@ pub use groups::{Consumer, Group};
 pub use id::StreamId;
 pub use pending::Pending;
 
+use super::batch::{Keys, Removal};
 use super::collection::{Collection, Open};
+use super::cost;
 use super::tree::{Pages, Place};
 use crate::error::Result;
 use crate::header::{Encoding, Kind};
@@ -169,6 +171,15 @@ impl Iterator for Fields {
     }
 }
 
+/// The keys of a batch that consist of a prefix and an ID, tagged with their positions.
+fn id_keys(pages: &dyn Pages, prefix: &[u8], ids: impl Iterator<Item = StreamId>) -> Result<Keys> {
+    let mut keys = Keys::default();
+    for (position, id) in ids.enumerate() {
+        keys.push(pages.steps(), prefix, &id.bytes(), position)?;
+    }
+    Ok(keys)
+}
+
 impl View<'_> {
     /// The stream under a key.
     ///
@@ -221,7 +232,9 @@ impl Stream<'_> {
     /// here, so that is charged before.
     fn charged(&self, value: Bytes) -> Result<Fields> {
         let fields = Fields(value);
-        self.pages.steps().hold(Fields::HELD * fields.strings())?;
+        let steps = self.pages.steps();
+        steps.spend(steps.rate(0, cost::STREAM_ENTRY))?;
+        steps.hold(Fields::HELD * fields.strings())?;
         Ok(fields)
     }
 
@@ -327,7 +340,9 @@ impl StreamMut<'_, '_> {
         let entry = |(id, fields): &(StreamId, Vec<_>)| (id.bytes(), Fields::encode(fields));
         let entries: Vec<_> = entries.iter().map(entry).collect();
         let entries: Vec<_> = entries.iter().map(|(id, fields)| (&id[..], &fields[..])).collect();
-        self.0.insert(self.0.now().len, &entries)
+        self.0.insert(self.0.now().len, &entries)?;
+        self.0.pages().steps().release(bytes as u64);
+        Ok(())
     }
 
     /// Removes an entry. `false` if there is none.
@@ -339,6 +354,25 @@ impl StreamMut<'_, '_> {
         let facts = &mut self.0.stream_parts().facts;
         facts.max_deleted_id = facts.max_deleted_id.max(id);
         Ok(true)
+    }
+
+    /// Removes entries, and returns how many existed.
+    #[doc(hidden)]
+    pub fn remove_all(&mut self, ids: &[StreamId]) -> Result<u64> {
+        if !self.0.is_batch(ids.len()) {
+            return ids.iter().map(|id| self.remove(*id).map(u64::from)).sum();
+        }
+        let (before, mut greatest) = (self.0.now().len, None);
+        let keys = id_keys(self.0.pages(), b"", ids.iter().copied())?;
+        self.0.update_keys(keys, &mut |found| {
+            greatest = greatest.max(found.value.map(|_| ids[found.tag]));
+            Ok(Removal::Remove)
+        })?;
+        if let Some(id) = greatest {
+            let facts = &mut self.0.stream_parts().facts;
+            facts.max_deleted_id = facts.max_deleted_id.max(id);
+        }
+        Ok(before - self.0.now().len)
     }
 
     /// Removes so many entries from the beginning, all of which must be there.

@@ -11,13 +11,16 @@ use bytes::Bytes;
 use super::groups::{
     Consumer, DELIVERY, Group, NUMBER, OWNER, Rows, insert, key, numbers, put, row, take,
 };
-use super::{Stream, StreamId, StreamMut};
+use super::{Stream, StreamId, StreamMut, id_keys};
 use crate::Millis;
+use crate::collections::batch::{Edit, Keys};
 use crate::collections::collection::Open;
 use crate::error::Result;
 
 /// So many rows are looked through at a time.
 const ROWS_AT_ONCE: u64 = 1000;
+/// A batch covers at most this many entries, which bounds its memory.
+const BATCH_MAX: usize = 1 << 16;
 /// One row among so many others is looked for, not found on the way through all.
 const SPARSE: u64 = 30;
 
@@ -167,6 +170,44 @@ impl StreamMut<'_, '_> {
         })
     }
 
+    /// As [`Self::put_pending`] for each entry.
+    #[doc(hidden)]
+    pub fn put_all_pending(
+        &mut self,
+        group: &Group,
+        consumer: &Consumer,
+        entries: &[(StreamId, Delivery)],
+    ) -> Result<()> {
+        if !self.0.is_batch(entries.len()) {
+            return entries.iter().try_for_each(|it| self.put_pending(group, consumer, it.0, it.1));
+        }
+        let ids = entries.iter().map(|(id, _)| *id);
+        self.0.change_groups(|groups| {
+            set_owners(groups, group, ids.clone(), Some(consumer.number))?;
+            let keys = id_keys(groups.pages(), &deliveries_key(group, consumer.number), ids)?;
+            groups.update_keys(keys, &mut |found| {
+                let (delivered, deliveries) = entries[found.tag].1;
+                Ok(Edit::Put(row([delivered, deliveries])))
+            })
+        })
+    }
+
+    /// As [`Self::remove_pending`] for each ID. Returns how many were pending.
+    #[doc(hidden)]
+    pub fn remove_all_pending(&mut self, group: &Group, mut ids: &[StreamId]) -> Result<u64> {
+        let mut removed = 0;
+        // A batch counts as a change of the stream, so it starts only after the first removal.
+        while removed == 0 || !self.0.is_batch(ids.len()) {
+            let Some(id) = ids.split_off_first() else { return Ok(removed) };
+            removed += u64::from(self.remove_pending(group, *id)?);
+        }
+        for ids in ids.chunks(BATCH_MAX) {
+            let ids = ids.iter().copied();
+            removed += self.0.change_groups(|groups| set_owners(groups, group, ids, None))?;
+        }
+        Ok(removed)
+    }
+
     /// Notes that a consumer got entries, whose ids are in order, for the first time since they were added, or
     /// since the group was set back.
     pub fn deliver(
@@ -176,6 +217,12 @@ impl StreamMut<'_, '_> {
         ids: &[StreamId],
         now: Millis,
     ) -> Result<()> {
+        if self.0.is_batch(ids.len()) {
+            return ids.chunks(BATCH_MAX).try_for_each(|ids| {
+                let entries: Vec<_> = ids.iter().map(|id| (*id, (now, 1))).collect();
+                self.put_all_pending(group, consumer, &entries)
+            });
+        }
         let [first, .., last] = ids else {
             return ids.iter().try_for_each(|id| self.put_pending(group, consumer, *id, (now, 1)));
         };
@@ -226,6 +273,31 @@ impl StreamMut<'_, '_> {
     }
 }
 
+/// Assigns entries to a consumer, or to none. Removes the delivery rows of previous owners and returns their number.
+fn set_owners(
+    groups: &mut Open<'_, '_>,
+    group: &Group,
+    ids: impl Iterator<Item = StreamId>,
+    owner: Option<u64>,
+) -> Result<u64> {
+    let keys = id_keys(groups.pages(), &pending_key(group, None), ids)?;
+    let (mut outdated, mut count) = (Keys::default(), 0);
+    groups.update_keys(keys, &mut |found| {
+        let old = found.value.map(|row| numbers::<1>(row)[0]);
+        if old == owner {
+            return Ok(Edit::Keep);
+        }
+        if let Some(old) = old {
+            let id = StreamId::at_end_of(found.key);
+            outdated.push(found.steps, &deliveries_key(group, old), &id.bytes(), 0)?;
+            count += 1;
+        }
+        Ok(owner.map_or(Edit::Remove, |owner| Edit::Put(owner.to_be_bytes())))
+    })?;
+    groups.remove_keys(outdated)?;
+    Ok(count)
+}
+
 /// Puts any number of rows in order where there is none from the first key to the last.
 fn insert_all(
     groups: &mut Open<'_, '_>,
@@ -245,7 +317,11 @@ impl Consumer {
     pub(super) fn release_all(&self, groups: &mut Open<'_, '_>, group: &Group) -> Result<()> {
         let (rows, mut ids) = (Rows::of(groups), Vec::new());
         let deliveries = rows.under(&deliveries_key(group, self.number))?;
+        let steps = groups.pages().steps();
+        steps.reserve(StreamId::BYTES as u64 * (deliveries.end - deliveries.start))?;
+        let mark = steps.held();
         rows.for_each(deliveries.clone(), |key, _| {
+            steps.release_to(mark);
             ids.push(StreamId::at_end_of(&key));
             ControlFlow::Continue(())
         })?;
@@ -253,6 +329,12 @@ impl Consumer {
         let from = rows.before(&owner_key(group, *first))?;
         let between = from..rows.before(&owner_key(group, *last))? + 1;
         groups.splice(deliveries, &[])?;
+        if groups.is_batch(ids.len()) {
+            let prefix = pending_key(group, None);
+            return ids.chunks(BATCH_MAX).try_for_each(|ids| {
+                groups.remove_keys(id_keys(groups.pages(), &prefix, ids.iter().copied())?)
+            });
+        }
         if (ids.len() as u64).saturating_mul(SPARSE) < between.end - between.start {
             return ids.iter().try_for_each(|id| take(groups, &owner_key(group, *id)));
         }
