@@ -1,6 +1,7 @@
 //! What commands on several kinds of collections have in common: elements by their indexes, going through
 //! them with a cursor, and choosing some of them at random.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
@@ -8,7 +9,7 @@ use bytes::Bytes;
 // The trait alone: the generator is the store's.
 use rand::{Rng as _, SeedableRng as _};
 use resp::{Reply, ReplyError, glob};
-use storage::{Steps, TxnRng};
+use storage::{Steps, TxnRng, View};
 
 use super::errors::refuse;
 use super::keys::{SCAN_COUNT, cursor};
@@ -77,6 +78,52 @@ impl ScanOptions {
     }
 }
 
+/// An array with the `answer` for each field or member. Many names are looked up in storage order.
+pub(super) fn look_up_each(
+    view: &View<'_>,
+    names: &[Bytes],
+    answer: impl Fn(&Bytes) -> Result<Reply>,
+) -> Result<Reply> {
+    let order = view.lookup_order(names)?;
+    let mut replies = vec![Reply::Null; names.len()];
+    for next in 0..names.len() {
+        let position = order.as_ref().map_or(next, |order| order[next]);
+        replies[position] = answer(&names[position])?;
+    }
+    Ok(Reply::Array(replies))
+}
+
+/// Memory accounting for a walk that keeps only some elements. A walk charges every element that it hands out,
+/// because that element keeps its page in memory. A sieve releases the charge and copies what is kept.
+pub(super) struct Sieve<'s> {
+    steps: &'s Steps,
+    mark: Cell<u64>,
+}
+
+impl<'s> Sieve<'s> {
+    pub fn new(steps: &'s Steps) -> Self {
+        Self { steps, mark: Cell::new(steps.held()) }
+    }
+
+    /// Releases the elements so far, except for the copies.
+    pub fn release(&self) {
+        self.steps.release_to(self.mark.get());
+    }
+
+    /// Returns a copy that stays charged. If that exceeds the limit, the walk fails at its next element.
+    pub fn keep(&self, element: &[u8]) -> Bytes {
+        self.release();
+        let _ = self.steps.reserve(KEPT_BYTES + element.len() as u64);
+        self.mark.set(self.steps.held());
+        Bytes::copy_from_slice(element)
+    }
+}
+
+/// Charges hashing or sorting members for a union, an intersection or a difference.
+pub(super) fn spend_on_members(steps: &Steps, count: u64) -> Result<()> {
+    Ok(steps.spend(steps.rate(100, 400) * count)?)
+}
+
 /// Comparisons that are part of what it costs to pass by an element.
 const COMPARISONS_FREE: u64 = 512;
 
@@ -119,46 +166,74 @@ const INDEX: u64 = 2;
 /// What it costs to choose one at random.
 pub(super) const CHOICE: u64 = 150;
 
-/// More elements than this are not chosen one by one: each is held until the answer is sent.
+/// This many elements can be chosen with repetition regardless of the memory limit.
 const CHOICES_MAX: u64 = 1 << 20;
+/// The memory for an element of a result, in addition to its bytes.
+const KEPT_BYTES: u64 = 64;
+
+/// Returns `answer` to the indexes from [`choose`]. The collection does not bound the size of a sample with
+/// repetition, so a large one is subject to the request limits even outside of the log.
+pub(super) fn sample(
+    view: &View<'_>,
+    len: u64,
+    count: i64,
+    seed: u64,
+    answer: impl FnOnce(Vec<u64>) -> Result<Reply>,
+) -> Result<Reply> {
+    let sample = || answer(choose(view.steps(), len, count, seed)?);
+    let is_large = count < 0 && count.unsigned_abs() > CHOICES_MAX;
+    if is_large { crate::within_read_budget(view, sample) } else { sample() }
+}
+
+/// How many elements can be chosen with repetition.
+fn choices_max(steps: &Steps) -> u64 {
+    let has_limit = steps.is_calibrated() && i64::try_from(steps.memory_left()).is_ok();
+    CHOICES_MAX.max(if has_limit { steps.memory_left() / KEPT_BYTES } else { 0 })
+}
 
 /// The indexes of elements chosen at random among `len`. A positive `count` asks for so many different
 /// ones, in order, or all there are; a negative one for as many as it is below zero, each chosen
 /// among all.
-pub(super) fn choose(steps: &Steps, len: u64, count: i64, seed: u64) -> Result<Vec<u64>> {
-    let chance = &mut chance(seed);
-    match count.unsigned_abs() {
-        _ if len == 0 => Ok(Vec::new()),
-        wanted if count >= 0 && wanted >= len => {
-            steps.spend(INDEX * len)?;
-            Ok((0..len).collect())
-        }
-        wanted if count >= 0 => {
-            steps.spend(CHOICE * wanted)?;
-            Ok(different(len, wanted, chance).into_iter().collect())
-        }
-        wanted @ ..=CHOICES_MAX => {
-            steps.spend(CHOICE * wanted)?;
-            Ok((0..wanted).map(|_| below(len, chance.next_u64())).collect())
-        }
-        _ => {
-            let text = format!("ERR not more than {CHOICES_MAX} elements can be chosen at once");
-            Err(refuse(text).into())
-        }
+fn choose(steps: &Steps, len: u64, count: i64, seed: u64) -> Result<Vec<u64>> {
+    let (chance, max) = (&mut chance(seed), choices_max(steps));
+    let wanted = count.unsigned_abs().min(if count < 0 && len > 0 { u64::MAX } else { len });
+    if count < 0 && wanted > max {
+        let hint = if steps.is_calibrated() { "; see limits.request_memory_max" } else { "" };
+        let text = format!("ERR not more than {max} elements can be chosen at once{hint}");
+        return Err(refuse(text).into());
     }
+    steps.reserve(KEPT_BYTES.saturating_mul(wanted))?;
+    if count >= 0 && wanted == len {
+        steps.spend(INDEX * len)?;
+        return Ok((0..len).collect());
+    }
+    steps.spend(CHOICE.saturating_mul(wanted))?;
+    Ok(match count {
+        0.. => different(len, wanted, chance),
+        _ => (0..wanted).map(|_| below(len, chance.next_u64())).collect(),
+    })
 }
 
-/// So many different numbers below `len`: every choice of them is as likely as any other. This is
+/// So many different numbers below `len`, ascending: every choice of them is as likely as any other. This is
 /// Floyd's algorithm: the last number that a step may choose is new with it, so it stands in for one
 /// that was chosen before.
-pub(super) fn different(len: u64, count: u64, chance: &mut TxnRng) -> BTreeSet<u64> {
-    let mut chosen = BTreeSet::new();
-    for last in len - count..len {
-        if !chosen.insert(below(last + 1, chance.next_u64())) {
-            chosen.insert(last);
+pub(super) fn different(len: u64, count: u64, chance: &mut TxnRng) -> Vec<u64> {
+    const DENSE: u64 = 32;
+    let mut draw = |insert: &mut dyn FnMut(u64) -> bool| {
+        for last in len - count..len {
+            if !insert(below(last + 1, chance.next_u64())) {
+                insert(last);
+            }
         }
+    };
+    if count < len / DENSE {
+        let mut chosen = BTreeSet::new();
+        draw(&mut |number| chosen.insert(number));
+        return chosen.into_iter().collect();
     }
-    chosen
+    let mut is_chosen = vec![false; len as usize];
+    draw(&mut |number| !std::mem::replace(&mut is_chosen[number as usize], true));
+    (0..len).filter(|number| is_chosen[*number as usize]).collect()
 }
 
 /// A number below `bound` that follows from any number at random. Not left to the library, whose
@@ -213,6 +288,18 @@ mod tests {
         // Before they are chosen, not while.
         steps.grant(1_000_000);
         assert!(choose(u64::MAX, 1 << 40).is_err());
+    }
+
+    #[test]
+    fn the_memory_limit_bounds_a_large_sample() {
+        let count = -CHOICES_MAX.cast_signed() - 1;
+        let fits = |level, limit| {
+            let steps = Steps::at_level(level);
+            steps.grant_quota(storage::Quota { memory: limit, ..storage::Quota::UNLIMITED });
+            choose(&steps, 3, count, 1).is_ok()
+        };
+        assert!(fits(5, 1 << 30));
+        assert!(!fits(5, 1 << 20) && !fits(5, u64::MAX) && !fits(4, 1 << 30));
     }
 
     #[test]

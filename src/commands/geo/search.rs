@@ -9,12 +9,15 @@ use storage::{SortedSet, Txn, View};
 use super::cell::Position;
 use super::place::{coordinates, length, position_of};
 use super::query::{Asker, Center, Options, Order, Query, Shows};
+use crate::elements::Sieve;
 use crate::errors::refuse;
 use crate::sorted_sets::store;
 use crate::{Args, Parse, Read, Result, Write};
 
 /// What it costs to measure a distance, in [`storage::Steps`].
 const DISTANCE_STEPS: u64 = 200;
+/// The cost of copying and sorting a match, from feature level 5.
+const PLACE_STEPS: u64 = 300;
 
 /// A search. Redis looks at the key first: what else is wrong is said after that.
 struct Search {
@@ -61,6 +64,7 @@ impl Search {
             Some(center) => places_within(view, &set, center, query)?,
             None => Vec::new(),
         };
+        view.steps().spend(view.steps().rate(0, PLACE_STEPS) * places.len() as u64)?;
         let by_distance = |a: &Place, b: &Place| a.distance.total_cmp(&b.distance);
         match query.order {
             Order::Any => {}
@@ -98,7 +102,10 @@ impl Search {
             true => place.distance / unit,
             false => place.score,
         };
-        let members = places.into_iter().map(|place| (place.member.clone(), score(&place)));
+        let members = places.into_iter().map(|place| {
+            let score = score(&place);
+            (place.member, score)
+        });
         store(txn, &target.to, members.collect())
     }
 }
@@ -111,15 +118,16 @@ fn places_within(
     query: &Query,
 ) -> Result<Vec<Place>> {
     let enough = query.count.filter(|_| query.any).unwrap_or(usize::MAX);
-    let mut places = Vec::new();
+    let (mut places, sieve) = (Vec::new(), Sieve::new(view.steps()));
     for scores in query.shape.cover(center) {
         let range = set.below(scores.start, false)?..set.below(scores.end, false)?;
         set.for_each(range, |member, score| {
+            sieve.release();
             if places.len() == enough || view.steps().spend(DISTANCE_STEPS).is_err() {
                 return ControlFlow::Break(());
             }
             if let Some(distance) = query.shape.distance(center, Position::of(score)) {
-                places.push(Place { member, score, distance });
+                places.push(Place { member: sieve.keep(&member), score, distance });
             }
             ControlFlow::Continue(())
         })?;

@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 use resp::{Reply, ReplyError};
-use storage::{HashMut, Millis, Txn};
+use storage::{FieldEdit, HashMut, Millis, Txn};
 
+use super::batch;
 use super::fields::{self, expiry};
 use crate::keys::Conditions;
 use crate::strings::{Expiry, Origin, Unit};
@@ -61,10 +62,23 @@ impl<const MILLIS: bool, const ABSOLUTE: bool> Write for SetDeadline<MILLIS, ABS
         let mut hash = txn.hash(&self.key)?;
         let change = self.change.as_ref().map_err(Clone::clone)?;
         let deadline = change.expiry.field_deadline(now)?;
+        let success = if deadline <= now { REMOVED } else { DONE };
+        if hash.is_batch(change.fields.len()) {
+            return batch::answer_each(
+                &mut hash,
+                &change.fields,
+                Reply::Integer(NO_FIELD),
+                |old| {
+                    Ok(match change.conditions.allow(old.expiry, deadline) {
+                        true => (FieldEdit::Expire(Some(deadline)), Reply::Integer(success)),
+                        false => (FieldEdit::Keep, Reply::Integer(CONDITION_NOT_MET)),
+                    })
+                },
+            );
+        }
         fields::answer_each(&change.fields, |field| {
-            let has_passed = deadline <= now;
             let done = set_deadline(&mut hash, field, &change.conditions, deadline)?;
-            Ok(Reply::Integer(if done == DONE && has_passed { REMOVED } else { done }))
+            Ok(Reply::Integer(if done == DONE { success } else { done }))
         })
     }
 }
@@ -76,7 +90,7 @@ fn set_deadline(
     deadline: Millis,
 ) -> Result<i64> {
     let now = hash.read()?;
-    if now.get(field)?.is_none() {
+    if !now.contains(field)? {
         return Ok(NO_FIELD);
     }
     if !conditions.allow(now.deadline(field)?, deadline) {
@@ -102,10 +116,16 @@ impl Write for HPersist {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
         let mut hash = txn.hash(&self.key)?;
         let fields = self.fields.as_ref().map_err(Clone::clone)?;
+        if hash.is_batch(fields.len()) {
+            return batch::answer_each(&mut hash, fields, Reply::Integer(NO_FIELD), |old| {
+                let code = if old.expiry.is_some() { DONE } else { NO_DEADLINE };
+                Ok((FieldEdit::Expire(None), Reply::Integer(code)))
+            });
+        }
         fields::answer_each(fields, |field| {
             let now = hash.read()?;
-            Ok(Reply::Integer(match (now.get(field)?, now.deadline(field)?) {
-                (None, _) => NO_FIELD,
+            Ok(Reply::Integer(match (now.contains(field)?, now.deadline(field)?) {
+                (false, _) => NO_FIELD,
                 (_, None) => NO_DEADLINE,
                 _ => {
                     hash.set_deadline(field, None)?;

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError};
 use storage::View;
 
+use crate::elements::look_up_each;
 use crate::{Args, Parse, Read, Result};
 
 /// Key and field, as several commands take them.
@@ -82,10 +83,6 @@ impl Parse for HMGet {
 impl Read for HMGet {
     fn read(&self, view: &View<'_>) -> Result<Reply> {
         let hash = view.hash(&self.key)?;
-        let mut values = Vec::with_capacity(self.fields.len());
-        for field in &self.fields {
-            values.push(Reply::bulk_or_null(hash.get(field)?));
-        }
-        Ok(Reply::Array(values))
+        look_up_each(view, &self.fields, |field| Ok(Reply::bulk_or_null(hash.get(field)?)))
     }
 }

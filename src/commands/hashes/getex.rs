@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 use resp::{Reply, ReplyError};
-use storage::Txn;
+use storage::{FieldEdit, Txn};
 
+use super::batch;
 use super::fields::{self, expiry_option};
 use crate::strings::Expiry;
 use crate::{Args, Parse, Result, Write};
@@ -48,6 +49,9 @@ impl Write for HGetEx {
             Change::Expire(expiry) => Some(expiry.field_deadline(now)?),
             _ => None,
         };
+        if hash.is_batch(fields.len()) && !matches!(change, Change::None) {
+            return batch::get(&mut hash, fields, FieldEdit::Expire(deadline));
+        }
         fields::answer_each(fields, |field| {
             let value = hash.read()?.get(field)?;
             if value.is_some() && !matches!(change, Change::None) {
@@ -74,6 +78,9 @@ impl Write for HGetDel {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
         let mut hash = txn.hash(&self.key)?;
         let fields = self.fields.as_ref().map_err(Clone::clone)?;
+        if hash.is_batch(fields.len()) {
+            return batch::get(&mut hash, fields, FieldEdit::Remove);
+        }
         fields::answer_each(fields, |field| {
             let value = hash.read()?.get(field)?;
             hash.remove(field)?;

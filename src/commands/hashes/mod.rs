@@ -4,6 +4,7 @@ use super::command::{Command, at_least, exactly};
 use super::hints::Group;
 use super::key_specs;
 
+mod batch;
 mod expire;
 mod fields;
 mod get;

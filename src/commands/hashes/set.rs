@@ -4,6 +4,7 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError};
 use storage::Txn;
 
+use super::batch;
 use crate::strings::pairs;
 use crate::{Args, Parse, Result, Write};
 
@@ -23,6 +24,9 @@ impl Write for HSet {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
         let mut hash = txn.hash(&self.key)?;
         hash.expect(self.pairs.len())?;
+        if hash.is_batch(self.pairs.len()) {
+            return batch::set(&mut hash, &self.pairs, |_| None).map(Reply::Integer);
+        }
         let mut created = 0;
         for (field, value) in &self.pairs {
             created += i64::from(hash.insert(field, value)?);
@@ -63,7 +67,7 @@ impl Parse for HSetNx {
 impl Write for HSetNx {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
         let mut hash = txn.hash(&self.key)?;
-        let is_new = hash.read()?.get(&self.field)?.is_none();
+        let is_new = !hash.read()?.contains(&self.field)?;
         if is_new {
             hash.insert(&self.field, &self.value)?;
         }
@@ -86,6 +90,9 @@ impl Parse for HDel {
 impl Write for HDel {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
         let mut hash = txn.hash(&self.key)?;
+        if hash.is_batch(self.fields.len()) {
+            return batch::remove(&mut hash, &self.fields).map(Reply::Integer);
+        }
         let mut removed = 0;
         for field in &self.fields {
             removed += i64::from(hash.remove(field)?);

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError};
 use storage::{HashMut, Txn};
 
+use super::batch;
 use super::fields::expiry_option;
 use crate::errors::refuse;
 use crate::strings::{Expiry, pairs};
@@ -86,10 +87,15 @@ impl Write for HSetEx {
             return Ok(Reply::Integer(0));
         }
         hash.expect(self.pairs.len())?;
-        for (field, value) in &self.pairs {
-            hash.insert_keep_deadline(field, value)?;
-            if !matches!(self.lifetime, Some(Lifetime::Keep)) {
-                hash.set_deadline(field, deadline)?;
+        let keeps = matches!(self.lifetime, Some(Lifetime::Keep));
+        if hash.is_batch(self.pairs.len()) {
+            batch::set(&mut hash, &self.pairs, |old| if keeps { old } else { deadline })?;
+        } else {
+            for (field, value) in &self.pairs {
+                hash.insert_keep_deadline(field, value)?;
+                if !keeps {
+                    hash.set_deadline(field, deadline)?;
+                }
             }
         }
         drop(hash);
@@ -105,7 +111,7 @@ impl HSetEx {
         let Some(are_there) = self.are_there else { return Ok(true) };
         let now = hash.read()?;
         for (field, _) in &self.pairs {
-            if now.get(field)?.is_some() != are_there {
+            if now.contains(field)? != are_there {
                 return Ok(false);
             }
         }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError};
 use storage::View;
 
-use crate::elements::{ElementScan, below, choose, wanted};
+use crate::elements::{ElementScan, below, sample, wanted};
 use crate::{Args, Parse, Read, Result, Sample};
 
 /// HRANDFIELD key [count [WITHVALUES]]
@@ -29,12 +29,14 @@ impl Sample for HRandField {
             let found = hash.at(&[below(hash.len(), seed)])?.pop();
             return Ok(Reply::bulk_or_null(found.map(|(field, _)| field)));
         };
-        let chosen = hash.at(&choose(view.steps(), hash.len(), count, seed)?)?;
-        let pairs = chosen.into_iter().map(|(field, value)| (Reply::Bulk(field), value));
-        Ok(if with_values {
-            Reply::Pairs(pairs.map(|(field, value)| (field, Reply::Bulk(value))).collect())
-        } else {
-            Reply::Array(pairs.map(|(field, _)| field).collect())
+        sample(view, hash.len(), count, seed, |indexes| {
+            let chosen = hash.at(&indexes)?;
+            let pairs = chosen.into_iter().map(|(field, value)| (Reply::Bulk(field), value));
+            Ok(if with_values {
+                Reply::Pairs(pairs.map(|(field, value)| (field, Reply::Bulk(value))).collect())
+            } else {
+                Reply::Array(pairs.map(|(field, _)| field).collect())
+            })
         })
     }
 }

@@ -6,6 +6,7 @@ use storage::View;
 
 use super::expire::{NO_DEADLINE, NO_FIELD};
 use super::fields;
+use crate::elements::look_up_each;
 use crate::{Args, Parse, Read, Result};
 
 /// HTTL key FIELDS numfields field [field ...], and its three relatives.
@@ -33,8 +34,8 @@ impl<const MILLIS: bool, const ABSOLUTE: bool> Read for Deadline<MILLIS, ABSOLUT
     fn read(&self, view: &View<'_>) -> Result<Reply> {
         let hash = view.hash(&self.key)?;
         let fields = self.fields.as_ref().map_err(Clone::clone)?;
-        fields::answer_each(fields, |field| {
-            if hash.get(field)?.is_none() {
+        look_up_each(view, fields, |field| {
+            if !hash.contains(field)? {
                 return Ok(Reply::Integer(NO_FIELD));
             }
             let Some(deadline) = hash.deadline(field)? else {

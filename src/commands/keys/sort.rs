@@ -16,6 +16,12 @@ use crate::{Args, Parse, Read, Result, Write};
 
 /// What it costs to compare two elements, in [`storage::Steps`].
 const COMPARED_STEPS: u64 = 20;
+/// The same from feature level 5.
+const COMPARED_STEPS_CALIBRATED: u64 = 70;
+/// The memory for sorting one element, including the buffer of the stable sort.
+const WEIGHT_BYTES: u64 = 108;
+/// The memory for one result of a GET pattern, in addition to its bytes.
+const FOUND_BYTES: u64 = 32;
 /// And what a pattern costs for an element, which takes memory even if nothing was looked up.
 const FOUND_STEPS: u64 = 64;
 /// So many elements have what they name fetched together.
@@ -151,6 +157,8 @@ impl SortRo {
         if self.get.is_empty() {
             return Ok(elements.into_iter().map(Some).collect());
         }
+        let results = (elements.len() as u64).saturating_mul(self.get.len() as u64);
+        view.steps().reserve(FOUND_BYTES.saturating_mul(results))?;
         let mut found = Vec::new();
         for elements in elements.chunks(FETCHED_TOGETHER) {
             read_ahead(view, elements, &self.get)?;
@@ -187,6 +195,8 @@ impl SortRo {
     }
 
     fn sort(&self, view: &View<'_>, all: Vec<Bytes>, range: Range<u64>) -> Result<Vec<Bytes>> {
+        let weight_bytes = WEIGHT_BYTES * all.len() as u64;
+        view.steps().reserve(weight_bytes)?;
         let mut weighed = Vec::with_capacity(all.len());
         for elements in all.chunks(FETCHED_TOGETHER) {
             if let By::Keys(pattern) = &self.by {
@@ -201,6 +211,7 @@ impl SortRo {
             let order = a.partial_cmp(b).unwrap_or(Ordering::Equal);
             if self.is_descending { order.reverse() } else { order }
         });
+        view.steps().release(weight_bytes);
         let wanted = weighed.drain(range.start as usize..range.end as usize);
         Ok(wanted.map(|(_, element)| element).collect())
     }
@@ -239,7 +250,8 @@ fn read_ahead(view: &View<'_>, elements: &[Bytes], patterns: &[Pattern]) -> Resu
 /// Each is compared as often as their number can be halved.
 fn spend_on_sort(view: &View<'_>, weighed: &[(Weight, Bytes)]) -> Result<()> {
     let steps = |text: &Bytes| text.len() as u64 / 8;
-    let once = weighed.iter().map(|((_, text), _)| COMPARED_STEPS + text.as_ref().map_or(0, steps));
+    let compared = view.steps().rate(COMPARED_STEPS, COMPARED_STEPS_CALIBRATED);
+    let once = weighed.iter().map(|((_, text), _)| compared + text.as_ref().map_or(0, steps));
     let times = u64::from(weighed.len().checked_ilog2().unwrap_or(0) + 1);
     Ok(view.steps().spend(once.sum::<u64>() * times)?)
 }

@@ -1,10 +1,10 @@
 //! The two ends of a list: elements are pushed, popped and looked for from either.
 
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
 use resp::ReplyError;
-use storage::{List, ListMut};
+use storage::ListMut;
 
 use crate::{Args, Result};
 
@@ -60,43 +60,24 @@ impl End {
             let outermost = if self == Self::Left { 0 } else { len - 1 };
             return Ok(list.take(outermost)?.into_iter().collect());
         }
-        let mut popped = Vec::new();
-        self.for_each(&list.read(), count, |_, element| {
+        let (mut popped, range) = (Vec::new(), self.outermost(len, count));
+        let take = |element| {
             popped.push(element);
             ControlFlow::Continue(())
-        })?;
-        list.remove(match self {
-            Self::Left => 0..count,
-            Self::Right => len - count..len,
-        })?;
+        };
+        match self {
+            Self::Left => list.read().for_each(range.clone(), take)?,
+            Self::Right => list.read().for_each_back(range.clone(), take)?,
+        }
+        list.remove(range)?;
         Ok(popped)
     }
 
-    /// Calls `f` with the indexes of up to `count` elements and themselves, the outermost first, until
-    /// it breaks.
-    pub fn for_each(
-        self,
-        list: &List<'_>,
-        count: u64,
-        mut f: impl FnMut(u64, Bytes) -> ControlFlow<()>,
-    ) -> Result<()> {
-        let (len, count) = (list.len(), count.min(list.len()));
+    /// The indexes of up to `count` elements at this end of a list of length `len`.
+    pub fn outermost(self, len: u64, count: u64) -> Range<u64> {
         match self {
-            Self::Left => {
-                let mut next = 0;
-                list.for_each(0..count, |element| {
-                    next += 1;
-                    f(next - 1, element)
-                })?;
-            }
-            Self::Right => {
-                let mut index = len;
-                list.for_each_back(len - count..len, |element| {
-                    index -= 1;
-                    f(index, element)
-                })?;
-            }
+            Self::Left => 0..count.min(len),
+            Self::Right => len.saturating_sub(count)..len,
         }
-        Ok(())
     }
 }

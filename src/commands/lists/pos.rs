@@ -37,10 +37,8 @@ impl<'e> Search<'e> {
         let (mut found, mut skipped) = (Vec::new(), 0);
         let found_max = self.found_max.map_or(u64::MAX, NonZeroU64::get);
         let compared_max = self.compared_max.map_or(u64::MAX, NonZeroU64::get);
-        self.from.for_each(list, compared_max, |index, element| {
-            if element != self.element {
-                return ControlFlow::Continue(());
-            }
+        let range = self.from.outermost(list.len(), compared_max);
+        list.find(self.element, range, self.from == End::Right, |index| {
             if skipped < self.skipped {
                 skipped += 1;
                 return ControlFlow::Continue(());

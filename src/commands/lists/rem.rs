@@ -34,11 +34,8 @@ impl Write for LRem {
             ..Search::first(&self.element)
         };
         let mut found = search.run(&list.read())?;
-        // From the back, so that the indexes of the others stay what they are.
-        found.sort_unstable_by(|a, b| b.cmp(a));
-        for run in found.chunk_by(|after, before| after - before == 1) {
-            list.remove(run[run.len() - 1]..run[0] + 1)?;
-        }
+        found.sort_unstable();
+        list.remove_indexes(&found)?;
         Ok(Reply::count(found.len()))
     }
 }

@@ -20,6 +20,8 @@ pub const LENGTH32: u8 = 0x80;
 pub const LENGTH64: u8 = 0x81;
 /// What it costs to read an element, in [`Steps`].
 pub const ELEMENT_STEPS: u64 = 100;
+/// The memory for a decoded element, whose bytes stay in the payload.
+pub const ELEMENT_BYTES: u64 = 48;
 
 /// So many bytes from the front.
 pub fn take(rest: &mut Bytes, bytes: usize) -> Option<Bytes> {
@@ -90,6 +92,7 @@ impl<'s> Input<'s> {
             return None;
         }
         self.steps.spend(length).ok()?;
+        self.steps.reserve(length).ok()?;
         lzf::decompress(compressed, usize::try_from(length).ok()?)
     }
 
@@ -127,5 +130,8 @@ impl<'s> Input<'s> {
 
 /// All elements, unless one is damaged.
 fn gather<T>(steps: &Steps, elements: impl Iterator<Item = Option<T>>) -> Option<Vec<T>> {
-    elements.map(|element| steps.spend(ELEMENT_STEPS).ok().and(element)).collect()
+    let charge = || {
+        steps.spend(steps.rate(ELEMENT_STEPS, 2 * ELEMENT_STEPS)).and(steps.reserve(ELEMENT_BYTES))
+    };
+    elements.map(|element| charge().ok().and(element)).collect()
 }

@@ -2,7 +2,7 @@
 
 use storage::View;
 
-use super::input::{ELEMENT_STEPS, Input};
+use super::input::{ELEMENT_BYTES, ELEMENT_STEPS, Input};
 use super::{Output, Value, score};
 use crate::modules::{Dumped, ModuleType};
 use crate::{Result, bloom, count_min, json};
@@ -63,6 +63,7 @@ pub(super) fn read(input: &mut Input<'_>) -> Option<Value> {
     let mut parts = Vec::new();
     loop {
         input.steps.spend(ELEMENT_STEPS).ok()?;
+        input.steps.reserve(ELEMENT_BYTES).ok()?;
         let part = match input.length()? {
             UNSIGNED => Dumped::Unsigned(input.length()?),
             DOUBLE => Dumped::Double(score(input)?),

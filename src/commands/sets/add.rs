@@ -38,12 +38,7 @@ impl Parse for SRem {
 
 impl Write for SRem {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
-        let mut set = txn.set(&self.key)?;
-        let mut removed = 0;
-        for member in &self.members {
-            removed += i64::from(set.remove(member)?);
-        }
-        Ok(Reply::Integer(removed))
+        Ok(Reply::count(txn.set(&self.key)?.remove_all(&self.members)?))
     }
 }
 

@@ -1,19 +1,18 @@
 //! SINTER, SUNION, SDIFF, their forms that store the result, and SINTERCARD.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::marker::PhantomData;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
+use indexmap::IndexSet;
 use resp::{Reply, ReplyError, number};
 use storage::{Encoding, Limits, Set, Txn, View};
 
 use super::members::{LOOKUP, members_of, reply};
+use crate::elements::{Sieve, spend_on_members};
 use crate::errors::refuse;
 use crate::{Args, Parse, Read, Result, Write};
-
-/// What it costs to keep a member in mind, in [`storage::Steps`].
-const MEMBER_STEPS: u64 = 100;
 
 /// SINTER, SUNION, SDIFF key [key ...]
 pub(super) struct Combine<O> {
@@ -83,10 +82,10 @@ fn sets<'v>(view: &'v View<'_>, keys: &[Bytes]) -> Result<Vec<Set<'v>>> {
 pub(super) struct Intersection;
 
 impl Operation for Intersection {
-    fn combine(_: &View<'_>, sets: Vec<Set<'_>>) -> Result<Combined> {
-        let mut members = Vec::new();
-        intersect(sets, |member| {
-            members.push(member);
+    fn combine(view: &View<'_>, sets: Vec<Set<'_>>) -> Result<Combined> {
+        let (mut members, sieve) = (Vec::new(), Sieve::new(view.steps()));
+        intersect(sets, &sieve, |member| {
+            members.push(sieve.keep(&member));
             ControlFlow::Continue(())
         })?;
         Ok(Combined { members, encoding: Encoding::Intset })
@@ -95,16 +94,23 @@ impl Operation for Intersection {
 
 /// Calls `f` with what all sets have, until it breaks: members of the smallest one that are found in
 /// the others.
-fn intersect(mut sets: Vec<Set<'_>>, mut f: impl FnMut(Bytes) -> ControlFlow<()>) -> Result<()> {
+fn intersect(
+    mut sets: Vec<Set<'_>>,
+    sieve: &Sieve<'_>,
+    mut f: impl FnMut(Bytes) -> ControlFlow<()>,
+) -> Result<()> {
     sets.sort_by_key(Set::len);
     let (smallest, others) = sets.split_first().expect("checked by arity");
     let mut result = Ok(());
-    smallest.for_each(0..smallest.len(), |member| match is_in_all(others, &member) {
-        Ok(true) => f(member),
-        Ok(false) => ControlFlow::Continue(()),
-        Err(error) => {
-            result = Err(error);
-            ControlFlow::Break(())
+    smallest.for_each(0..smallest.len(), |member| {
+        sieve.release();
+        match is_in_all(others, &member) {
+            Ok(true) => f(member),
+            Ok(false) => ControlFlow::Continue(()),
+            Err(error) => {
+                result = Err(error);
+                ControlFlow::Break(())
+            }
         }
     })?;
     result
@@ -124,12 +130,18 @@ pub(super) struct Union;
 
 impl Operation for Union {
     fn combine(view: &View<'_>, sets: Vec<Set<'_>>) -> Result<Combined> {
-        view.steps().spend(MEMBER_STEPS * sets.iter().map(Set::len).sum::<u64>())?;
-        let (mut members, mut seen) = (Vec::new(), HashSet::new());
+        spend_on_members(view.steps(), sets.iter().map(Set::len).sum())?;
+        let (mut members, sieve) = (IndexSet::new(), Sieve::new(view.steps()));
         for set in &sets {
-            let unseen = |member: &Bytes| seen.insert(member.clone());
-            members.extend(members_of(set)?.into_iter().filter(unseen));
+            set.for_each(0..set.len(), |member| {
+                sieve.release();
+                if !members.contains(&member) {
+                    members.insert(sieve.keep(&member));
+                }
+                ControlFlow::Continue(())
+            })?;
         }
+        let members = members.into_iter().collect();
         Ok(Combined::in_order(&view.limits(), members, Encoding::Intset))
     }
 }
@@ -146,12 +158,10 @@ impl Operation for Difference {
         let (large, small): (Vec<_>, Vec<_>) =
             sets.into_iter().partition(|set| set.len() / LOOKUP > first.len());
         let small_len: u64 = small.iter().map(Set::len).sum();
-        view.steps().spend(MEMBER_STEPS * (first.len() + small_len))?;
-        let mut gone = HashSet::new();
-        for set in &small {
-            gone.extend(members_of(set)?);
+        spend_on_members(view.steps(), first.len() + small_len)?;
+        if small_len > 0 {
+            subtract(view, &mut members, &small)?;
         }
-        members.retain(|member| !gone.contains(member));
         for set in &large {
             members = without(members, set)?;
         }
@@ -166,6 +176,28 @@ fn encoding_of_difference(limits: &Limits, first: &[Bytes], others: &[Set<'_>]) 
     let lookups = len * (there as u64 + 1) / 2;
     let removes = lookups > len + others.iter().map(Set::len).sum::<u64>();
     if removes { Encoding::Intset.of_set_with(limits, first) } else { Encoding::Intset }
+}
+
+/// Removes what `sets` contain by reading them. Memory does not grow with their size.
+fn subtract(view: &View<'_>, members: &mut Vec<Bytes>, sets: &[Set<'_>]) -> Result<()> {
+    const POSITION_BYTES: u64 = 48;
+    let bytes = POSITION_BYTES * members.len() as u64;
+    view.steps().reserve(bytes)?;
+    let positions: HashMap<&[u8], usize> = members.iter().map(|it| &it[..]).zip(0..).collect();
+    let (mut stays, sieve) = (vec![true; members.len()], Sieve::new(view.steps()));
+    for set in sets {
+        set.for_each(0..set.len(), |member| {
+            sieve.release();
+            if let Some(position) = positions.get(&member[..]) {
+                stays[*position] = false;
+            }
+            ControlFlow::Continue(())
+        })?;
+    }
+    let mut stays = stays.into_iter();
+    members.retain(|_| stays.next() == Some(true));
+    view.steps().release(bytes);
+    Ok(())
 }
 
 fn without(members: Vec<Bytes>, set: &Set<'_>) -> Result<Vec<Bytes>> {
@@ -217,7 +249,7 @@ impl Parse for SInterCard {
 impl Read for SInterCard {
     fn read(&self, view: &View<'_>) -> Result<Reply> {
         let mut count = 0;
-        intersect(sets(view, &self.keys)?, |_| {
+        intersect(sets(view, &self.keys)?, &Sieve::new(view.steps()), |_| {
             count += 1;
             if count == self.limit { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;

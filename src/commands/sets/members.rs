@@ -6,7 +6,7 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError, ReplyWriter};
 use storage::{Set, View};
 
-use crate::elements::ElementScan;
+use crate::elements::{ElementScan, look_up_each};
 use crate::{Args, Parse, Read, Result};
 
 /// Looking up one member takes about as long as reading so many.
@@ -63,7 +63,7 @@ impl Read for SMIsMember {
     fn read(&self, view: &View<'_>) -> Result<Reply> {
         let set = view.set(&self.key)?;
         let is_member = |member: &Bytes| Ok(Reply::Integer(set.contains(member)?.into()));
-        Ok(Reply::Array(self.members.iter().map(is_member).collect::<Result<_>>()?))
+        look_up_each(view, &self.members, is_member)
     }
 }
 

@@ -9,8 +9,11 @@ use resp::{Reply, ReplyError};
 use storage::{Encoding, Set, Txn, View};
 
 use super::members::{LOOKUP, members_of, reply};
-use crate::elements::{CHOICE, below, choose, different};
+use crate::elements::{CHOICE, Sieve, below, different, sample};
 use crate::{Args, Parse, Result, Sample, Write};
+
+/// The memory for recording whether a member was chosen.
+const CHOSEN_BYTES: u64 = 32;
 
 /// SPOP key [count]
 pub(super) struct SPop {
@@ -39,10 +42,12 @@ fn count<N: TryFrom<i64>>(
 impl Write for SPop {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
         let Some(count) = self.count else { return self.one(txn) };
-        let len = txn.view().set(&self.key)?.len();
+        let (len, encoding) = txn.view().set(&self.key).map(|set| (set.len(), set.encoding()))?;
+        let is_batched = encoding == Encoding::Hashtable && txn.steps().is_calibrated();
         match count {
             _ if len == 0 => Ok(reply(Vec::new())),
             _ if count >= len => self.all(txn),
+            _ if is_batched && !leaves_few(len, count) => self.few(txn, len, count),
             _ if count > len / 4 => self.many(txn, len, count),
             _ => self.few(txn, len, count),
         }
@@ -63,22 +68,19 @@ impl SPop {
         Ok(reply(members))
     }
 
-    /// From the last to the first, so that the indexes stay right.
+    /// Removes the chosen members in place.
     fn few(&self, txn: &mut Txn<'_>, len: u64, count: u64) -> Result<Reply> {
         txn.steps().spend(CHOICE * count)?;
+        txn.steps().reserve(CHOSEN_BYTES * count)?;
         let chosen = different(len, count, txn.rng());
-        let mut set = txn.set(&self.key)?;
-        let mut popped = Vec::with_capacity(chosen.len());
-        for &index in chosen.iter().rev() {
-            popped.extend(set.remove_at(index)?);
-        }
-        Ok(reply(popped))
+        Ok(reply(txn.set(&self.key)?.remove_indexes(&chosen)?))
     }
 
     /// Writes those that stay anew, which is less work than to remove so many.
     fn many(&self, txn: &mut Txn<'_>, len: u64, count: u64) -> Result<Reply> {
         let fewer = count.min(len - count);
         txn.steps().spend(CHOICE * fewer)?;
+        txn.steps().reserve(CHOSEN_BYTES * len)?;
         let chosen = different(len, fewer, txn.rng());
         let mut chosen = chosen.into_iter().peekable();
         let mut set = txn.set(&self.key)?;
@@ -88,12 +90,17 @@ impl SPop {
         let (popped, stay) = if fewer == count { (chosen, others) } else { (others, chosen) };
         let encoding = match set.read().encoding() {
             // Redis does this, too, where a sixth or less stays, which may then be small.
-            Encoding::Hashtable if (len - count) * 5 <= count => Encoding::Listpack,
+            Encoding::Hashtable if leaves_few(len, count) => Encoding::Listpack,
             as_it_was => as_it_was,
         };
         set.replace(encoding, &names(stay))?;
         Ok(reply(names(popped)))
     }
+}
+
+/// Whether at most one sixth of the members remains.
+fn leaves_few(len: u64, count: u64) -> bool {
+    (len - count) * 5 <= count
 }
 
 fn names(members: Vec<(u64, Bytes)>) -> Vec<Bytes> {
@@ -122,10 +129,12 @@ impl Sample for SRandMember {
         let Some(count) = self.count else {
             return Ok(Reply::bulk_or_null(set.at(below(set.len(), seed))?));
         };
-        let chosen = choose(view.steps(), set.len(), count, seed)?;
-        let are_many = count > 0 && chosen.len() as u64 > set.len() / LOOKUP;
-        let members = if are_many { walk(&set, &chosen)? } else { look_up(&set, &chosen)? };
-        Ok(Reply::Array(members.into_iter().map(Reply::Bulk).collect()))
+        sample(view, set.len(), count, seed, |chosen| {
+            let are_many = count > 0 && chosen.len() as u64 > set.len() / LOOKUP;
+            let members =
+                if are_many { walk(view, &set, &chosen)? } else { look_up(&set, &chosen)? };
+            Ok(Reply::Array(members.into_iter().map(Reply::Bulk).collect()))
+        })
     }
 }
 
@@ -138,11 +147,12 @@ fn look_up(set: &Set<'_>, indexes: &[u64]) -> Result<Vec<Bytes>> {
 }
 
 /// The same for indexes in order.
-fn walk(set: &Set<'_>, indexes: &[u64]) -> Result<Vec<Bytes>> {
+fn walk(view: &View<'_>, set: &Set<'_>, indexes: &[u64]) -> Result<Vec<Bytes>> {
     let (mut members, mut wanted) = (Vec::with_capacity(indexes.len()), indexes.iter().peekable());
-    let mut index = 0;
+    let (sieve, mut index) = (Sieve::new(view.steps()), 0);
     set.for_each(0..set.len(), |member| {
-        members.extend(wanted.next_if_eq(&&index).map(|_| member));
+        sieve.release();
+        members.extend(wanted.next_if_eq(&&index).map(|_| sieve.keep(&member)));
         index += 1;
         ControlFlow::Continue(())
     })?;

@@ -40,6 +40,13 @@ struct Outcome {
     score: Option<f64>,
 }
 
+impl Outcome {
+    fn count(&mut self, old: Option<f64>, new: f64) {
+        self.added += usize::from(old.is_none());
+        self.changed += usize::from(old.is_some_and(|old| old != new));
+    }
+}
+
 impl AddOptions {
     fn read(&mut self, args: &mut Args<'_>) {
         loop {
@@ -122,7 +129,12 @@ impl ZAdd {
         }
         let mut set = txn.sorted_set(&self.key)?;
         let mut outcome = Outcome::default();
-        for (member, score) in &self.members {
+        for (done, (member, score)) in self.members.iter().enumerate() {
+            // A small set takes single members until it has become large.
+            if set.is_batch(self.members.len() - done) {
+                self.add_batch(&mut set, &self.members[done..], &mut outcome)?;
+                break;
+            }
             self.add(&mut set, member, *score, &mut outcome)?;
         }
         // Redis takes many pairs for a large set, even if they name few members.
@@ -146,9 +158,22 @@ impl ZAdd {
         outcome.score = score;
         let Some(score) = score else { return Ok(()) };
         let old = set.insert(member, score)?;
-        outcome.added += usize::from(old.is_none());
-        outcome.changed += usize::from(old.is_some_and(|old| old != score));
+        outcome.count(old, score);
         Ok(())
+    }
+
+    fn add_batch(
+        &self,
+        set: &mut SortedSetMut<'_, '_>,
+        members: &[Scored],
+        outcome: &mut Outcome,
+    ) -> Result<()> {
+        let names = members.iter().map(|(member, _)| &member[..]);
+        Ok(set.update_all(names, |position, old| {
+            // Only INCR can fail, and it takes a single member.
+            let new = self.options.decide(old, members[position].1).unwrap_or_default();
+            new.inspect(|new| outcome.count(old, *new)).or(old)
+        })?)
     }
 }
 

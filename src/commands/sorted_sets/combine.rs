@@ -5,15 +5,14 @@ use std::marker::PhantomData;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
+use indexmap::IndexMap;
 use resp::{Reply, ReplyError};
 use storage::{Set, SortedSet, Txn, View};
 
 use super::members::{Scored, reply, sort, store};
+use crate::elements::{Sieve, spend_on_members};
 use crate::errors::refuse;
 use crate::{Args, Parse, Read, Result, Write};
-
-/// What it costs to bring a member into order, in [`storage::Steps`].
-const MEMBER_STEPS: u64 = 100;
 
 /// ZUNION, ZINTER, ZDIFF numkeys key [key ...] [WEIGHTS ...] [AGGREGATE ...] [WITHSCORES]
 pub(super) struct Combine<O> {
@@ -106,16 +105,15 @@ impl<O: Operation> Combine<O> {
         Ok(Self { keys, options, operation: PhantomData })
     }
 
-    /// The result in order, and whether scores are to be shown.
+    /// The result in any order, and whether scores are to be shown.
     fn combined(&self, view: &View<'_>) -> Result<(Vec<Scored>, bool)> {
         let mut inputs = inputs(view, &self.keys)?;
         let Options { weights, aggregate, with_scores } = self.options.clone()?;
         for (input, weight) in inputs.iter_mut().zip(weights) {
             input.weight = weight;
         }
-        let mut members = O::combine(view, inputs, aggregate)?;
-        view.steps().spend(MEMBER_STEPS * members.len() as u64)?;
-        sort(&mut members);
+        let members = O::combine(view, inputs, aggregate)?;
+        spend_on_members(view.steps(), members.len() as u64)?;
         Ok((members, with_scores))
     }
 }
@@ -138,7 +136,8 @@ impl<O: Operation> Parse for Combine<O> {
 
 impl<O: Operation> Read for Combine<O> {
     fn read(&self, view: &View<'_>) -> Result<Reply> {
-        let (members, with_scores) = self.combined(view)?;
+        let (mut members, with_scores) = self.combined(view)?;
+        sort(&mut members);
         Ok(reply(members, with_scores))
     }
 }
@@ -196,9 +195,14 @@ impl<'v> Input<'v> {
     }
 
     /// Calls `f` with all members until it breaks.
-    fn for_each(&self, mut f: impl FnMut(Bytes, f64) -> Result<ControlFlow<()>>) -> Result<()> {
+    fn for_each(
+        &self,
+        sieve: &Sieve<'_>,
+        mut f: impl FnMut(Bytes, f64) -> Result<ControlFlow<()>>,
+    ) -> Result<()> {
         let mut result = Ok(());
         let mut f = |member, score: f64| {
+            sieve.release();
             f(member, or_zero(score * self.weight)).unwrap_or_else(|error| {
                 result = Err(error);
                 ControlFlow::Break(())
@@ -206,7 +210,7 @@ impl<'v> Input<'v> {
         };
         match &self.members {
             Members::Plain(set) => set.for_each(0..set.len(), |member| f(member, 1.0))?,
-            Members::Scored(set) => set.for_each(0..set.len(), f)?,
+            Members::Scored(set) => set.for_each_unordered(f)?,
         }
         result
     }
@@ -227,32 +231,30 @@ impl Operation for Union {
     ) -> Result<Vec<Scored>> {
         // The order of additions shows in their sum, so it is Redis's.
         inputs.sort_by_key(Input::len);
-        let most: u64 = inputs.iter().map(Input::len).sum();
-        view.steps().spend(MEMBER_STEPS * most)?;
-        let mut members = Vec::new();
+        spend_on_members(view.steps(), inputs.iter().map(Input::len).sum())?;
+        let (mut members, sieve) = (IndexMap::<Bytes, f64>::new(), Sieve::new(view.steps()));
         for input in &inputs {
-            input.for_each(|member, score| {
-                members.push((member, score));
+            input.for_each(&sieve, |member, score| {
+                match members.get_mut(&member) {
+                    Some(total) => *total = aggregate(*total, score),
+                    None => _ = members.insert(sieve.keep(&member), score),
+                }
                 Ok(ControlFlow::Continue(()))
             })?;
         }
-        members.sort_by(|(a, _), (b, _)| a.cmp(b));
-        members.dedup_by(|(again, score), (member, total)| {
-            let is_same = again == member;
-            if is_same {
-                *total = aggregate(*total, *score);
-            }
-            is_same
-        });
-        Ok(members)
+        Ok(members.into_iter().collect())
     }
 }
 
 impl Operation for Intersection {
-    fn combine(_: &View<'_>, inputs: Vec<Input<'_>>, aggregate: Aggregate) -> Result<Vec<Scored>> {
-        let mut members = Vec::new();
-        intersect(inputs, aggregate, |member, score| {
-            members.push((member, score));
+    fn combine(
+        view: &View<'_>,
+        inputs: Vec<Input<'_>>,
+        aggregate: Aggregate,
+    ) -> Result<Vec<Scored>> {
+        let (mut members, sieve) = (Vec::new(), Sieve::new(view.steps()));
+        intersect(inputs, aggregate, &sieve, |member, score| {
+            members.push((sieve.keep(&member), score));
             ControlFlow::Continue(())
         })?;
         Ok(members)
@@ -264,11 +266,12 @@ impl Operation for Intersection {
 fn intersect(
     mut inputs: Vec<Input<'_>>,
     aggregate: Aggregate,
+    sieve: &Sieve<'_>,
     mut f: impl FnMut(Bytes, f64) -> ControlFlow<()>,
 ) -> Result<()> {
     inputs.sort_by_key(Input::len);
     let (smallest, others) = inputs.split_first().expect("there is at least one");
-    smallest.for_each(|member, mut total| {
+    smallest.for_each(sieve, |member, mut total| {
         for input in others {
             let Some(score) = input.score(&member)? else { return Ok(ControlFlow::Continue(())) };
             total = aggregate(total, score);
@@ -280,19 +283,30 @@ fn intersect(
 impl Operation for Difference {
     const HAS_WEIGHTS: bool = false;
 
-    fn combine(_: &View<'_>, inputs: Vec<Input<'_>>, _: Aggregate) -> Result<Vec<Scored>> {
+    fn combine(view: &View<'_>, inputs: Vec<Input<'_>>, _: Aggregate) -> Result<Vec<Scored>> {
         let (first, others) = inputs.split_first().expect("there is at least one");
-        let mut members = Vec::new();
-        first.for_each(|member, score| {
-            for input in others {
+        // Smaller inputs are read once instead of being searched for each member, which keeps the work linear.
+        let is_read =
+            |input: &&Input<'_>| view.steps().is_calibrated() && input.len() < first.len() / 2;
+        let (read, searched): (Vec<_>, Vec<_>) = others.iter().partition(is_read);
+        let (mut members, sieve) = (IndexMap::new(), Sieve::new(view.steps()));
+        first.for_each(&sieve, |member, score| {
+            for input in &searched {
                 if input.score(&member)?.is_some() {
                     return Ok(ControlFlow::Continue(()));
                 }
             }
-            members.push((member, score));
+            members.insert(sieve.keep(&member), score);
             Ok(ControlFlow::Continue(()))
         })?;
-        Ok(members)
+        for input in read {
+            spend_on_members(view.steps(), input.len())?;
+            input.for_each(&sieve, |member, _| {
+                members.swap_remove(&member);
+                Ok(ControlFlow::Continue(()))
+            })?;
+        }
+        Ok(members.into_iter().collect())
     }
 }
 
@@ -324,7 +338,7 @@ impl Read for ZInterCard {
     fn read(&self, view: &View<'_>) -> Result<Reply> {
         let inputs = inputs(view, &self.keys)?;
         let (limit, mut count) = (self.limit.clone()?, 0);
-        intersect(inputs, sum, |_, _| {
+        intersect(inputs, sum, &Sieve::new(view.steps()), |_, _| {
             count += 1;
             if count == limit { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;

@@ -49,8 +49,7 @@ pub(super) fn sort(members: &mut [Scored]) {
 }
 
 /// Stores members, all different, in place of whatever a key holds, and says how many they are.
-pub(crate) fn store(txn: &mut Txn<'_>, key: &[u8], mut members: Vec<Scored>) -> Result<Reply> {
-    sort(&mut members);
+pub(crate) fn store(txn: &mut Txn<'_>, key: &[u8], members: Vec<Scored>) -> Result<Reply> {
     txn.delete(key)?;
     if !members.is_empty() {
         txn.sorted_set(key)?.fill(&members)?;

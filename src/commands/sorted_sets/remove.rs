@@ -24,12 +24,7 @@ impl Parse for ZRem {
 
 impl Write for ZRem {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
-        let mut set = txn.sorted_set(&self.key)?;
-        let mut removed = 0;
-        for member in &self.members {
-            removed += i64::from(set.remove(member)?.is_some());
-        }
-        Ok(Reply::Integer(removed))
+        Ok(Reply::count(txn.sorted_set(&self.key)?.remove_all(&self.members)?))
     }
 }
 

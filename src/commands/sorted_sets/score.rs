@@ -7,6 +7,7 @@ use resp::{Reply, ReplyError};
 use storage::View;
 
 use super::part::{Measure, Part};
+use crate::elements::look_up_each;
 use crate::{Args, Parse, Read, Result};
 
 /// ZCARD key
@@ -63,8 +64,7 @@ impl Parse for ZMScore {
 impl Read for ZMScore {
     fn read(&self, view: &View<'_>) -> Result<Reply> {
         let set = view.sorted_set(&self.key)?;
-        let scores = self.members.iter().map(|member| Ok(score(set.score(member)?)));
-        scores.collect::<Result<_>>().map(Reply::Array)
+        look_up_each(view, &self.members, |member| Ok(score(set.score(member)?)))
     }
 }
 

@@ -5,7 +5,7 @@ use resp::{Reply, ReplyError, number};
 use storage::{Encoding, View};
 
 use super::members::reply;
-use crate::elements::{ElementScan, below, choose, wanted};
+use crate::elements::{ElementScan, below, sample, wanted};
 use crate::{Args, Parse, Read, Result, Sample};
 
 /// ZRANDMEMBER key [count [WITHSCORES]]
@@ -30,11 +30,13 @@ impl Sample for ZRandMember {
             let found = set.at(below(set.len(), seed))?;
             return Ok(Reply::bulk_or_null(found.map(|(member, _)| member)));
         };
-        let mut found = Vec::new();
-        for index in choose(view.steps(), set.len(), count, seed)? {
-            found.extend(set.at(index)?);
-        }
-        Ok(reply(found, with_scores))
+        sample(view, set.len(), count, seed, |indexes| {
+            let mut found = Vec::with_capacity(indexes.len());
+            for index in indexes {
+                found.extend(set.at(index)?);
+            }
+            Ok(reply(found, with_scores))
+        })
     }
 }
 

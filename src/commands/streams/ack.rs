@@ -26,10 +26,7 @@ impl Write for XAck {
         let mut stream = txn.stream(&self.key)?;
         let group = stream.read().group(&self.group)?;
         let Some(group) = group else { return Ok(Reply::Integer(0)) };
-        let mut acknowledged = 0;
-        for id in self.ids.as_ref().map_err(Clone::clone)? {
-            acknowledged += u64::from(stream.remove_pending(&group, *id)?);
-        }
-        Ok(Reply::count(acknowledged))
+        let ids = self.ids.as_ref().map_err(Clone::clone)?;
+        Ok(Reply::count(stream.remove_all_pending(&group, ids)?))
     }
 }

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError};
 use storage::{Consumer, Group, Millis, Pending, StreamId, StreamMut, Txn};
 
+use super::deferred::Deferred;
 use super::{groups, ids};
 use crate::errors::refuse;
 use crate::{Args, Parse, Result, Write};
@@ -43,6 +44,7 @@ struct Claimant<'c, 't, 's> {
     stream: &'c mut StreamMut<'t, 's>,
     group: Group,
     consumer: Consumer,
+    deferred: Deferred,
 }
 
 impl<'c, 't, 's> Claimant<'c, 't, 's> {
@@ -51,15 +53,16 @@ impl<'c, 't, 's> Claimant<'c, 't, 's> {
         group: Group,
         name: &Bytes,
         now: Millis,
+        deferred: Deferred,
     ) -> Result<Self> {
         let consumer = groups::asking(stream, &group, name, now)?;
-        Ok(Self { stream, group, consumer })
+        Ok(Self { stream, group, consumer, deferred })
     }
 
     /// Claims an entry; `old` is what is known of who has it, if anybody.
     fn claim(&mut self, id: StreamId, old: Option<&Pending>, terms: Terms) -> Result<Outcome> {
         if !self.stream.read().contains(id)? {
-            self.stream.remove_pending(&self.group, id)?;
+            self.deferred.set(self.stream, (&self.group, &self.consumer), id, None)?;
             return Ok(Outcome::Deleted);
         }
         let now = self.consumer.seen;
@@ -69,7 +72,7 @@ impl<'c, 't, 's> Claimant<'c, 't, 's> {
         let before = old.map_or(1, |old| old.deliveries);
         let counted = before.saturating_add(u64::from(!terms.just_id));
         let delivery = (terms.delivered, terms.deliveries.unwrap_or(counted));
-        self.stream.put_pending(&self.group, &self.consumer, id, delivery)?;
+        self.deferred.set(self.stream, (&self.group, &self.consumer), id, Some(delivery))?;
         self.consumer.active = Some(now);
         Ok(Outcome::Claimed(match terms.just_id {
             true => ids::reply(id),
@@ -77,7 +80,16 @@ impl<'c, 't, 's> Claimant<'c, 't, 's> {
         }))
     }
 
-    fn finish(self) -> Result<()> {
+    /// The current state of a pending entry.
+    fn pending(&mut self, id: StreamId) -> Result<Option<Pending>> {
+        if self.deferred.may_contain(id) {
+            self.deferred.flush(self.stream, (&self.group, &self.consumer))?;
+        }
+        Ok(self.stream.read().pending_entry(&self.group, id)?)
+    }
+
+    fn finish(mut self) -> Result<()> {
+        self.deferred.flush(self.stream, (&self.group, &self.consumer))?;
         Ok(self.stream.put_consumer(&self.group, &self.consumer)?)
     }
 }
@@ -170,7 +182,7 @@ fn min_idle(args: &mut Args<'_>, command: &str) -> Result<Millis, ReplyError> {
 
 impl Write for XClaim {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
-        let now = txn.clock();
+        let (now, deferred) = (txn.clock(), Deferred::new(txn));
         let mut stream = txn.stream(&self.key)?;
         let mut group = groups::find(&stream.read(), &self.key, &self.group)?;
         let claim = self.claim.as_ref().map_err(Clone::clone)?;
@@ -180,10 +192,10 @@ impl Write for XClaim {
         }
         let delivered = claim.delivered.map_or(now, |delivered| delivered.time(now));
         let terms = Terms { delivered, ..claim.terms };
-        let mut claimant = Claimant::new(&mut stream, group, &self.consumer, now)?;
+        let mut claimant = Claimant::new(&mut stream, group, &self.consumer, now, deferred)?;
         let mut claimed = Vec::new();
         for id in &claim.ids {
-            let old = claimant.stream.read().pending_entry(&claimant.group, *id)?;
+            let old = claimant.pending(*id)?;
             if old.is_none() && !claim.forces {
                 continue;
             }
@@ -274,10 +286,10 @@ impl XAutoClaim {
 
 impl Write for XAutoClaim {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
-        let now = txn.now();
+        let (now, deferred) = (txn.now(), Deferred::new(txn));
         let mut stream = txn.stream(&self.key)?;
         let group = groups::find(&stream.read(), &self.key, &self.group)?;
-        let mut by = Claimant::new(&mut stream, group, &self.consumer, now)?;
+        let mut by = Claimant::new(&mut stream, group, &self.consumer, now, deferred)?;
         let mut claims = Claims::default();
         let rest = match self.claim(&mut by, &mut claims)? {
             Some(from) => by.stream.read().pending(&by.group, None, from, 1)?,

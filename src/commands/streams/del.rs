@@ -26,10 +26,7 @@ impl Write for XDel {
         if !stream.read().exists() {
             return Ok(Reply::Integer(0));
         }
-        let mut removed = 0;
-        for id in self.ids.as_ref().map_err(Clone::clone)? {
-            removed += u64::from(stream.remove(*id)?);
-        }
-        Ok(Reply::count(removed))
+        let ids = self.ids.as_ref().map_err(Clone::clone)?;
+        Ok(Reply::count(stream.remove_all(ids)?))
     }
 }

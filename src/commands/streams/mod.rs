@@ -3,6 +3,7 @@
 mod ack;
 mod add;
 mod claim;
+mod deferred;
 mod del;
 pub(super) mod effects;
 mod group;

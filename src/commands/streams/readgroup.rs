@@ -6,6 +6,7 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError};
 use storage::{Consumer, Fields, Group, StreamId, StreamMut, Txn, View};
 
+use super::deferred::Deferred;
 use super::progress::Progress;
 use super::read::{Options, reply};
 use super::{groups, ids};
@@ -58,7 +59,7 @@ impl XReadGroup {
 
     /// What one of the streams has for the consumer; `None` if nothing is new.
     fn read(&self, txn: &mut Txn<'_>, key: &Bytes, wanted: &Wanted) -> Result<Option<Reply>> {
-        let now = txn.now();
+        let (now, deferred) = (txn.now(), Deferred::new(txn));
         // The stream before may have got a consumer, which has a name.
         txn.begin_event("");
         let mut stream = txn.stream(key)?;
@@ -66,7 +67,9 @@ impl XReadGroup {
         let mut consumer = groups::asking(&mut stream, &group, &self.consumer, now)?;
         let entries = match wanted {
             Wanted::New => self.read_new(&mut stream, &mut group, &mut consumer)?,
-            Wanted::Own(after) => Some(self.read_own(&mut stream, &group, &consumer, *after)?),
+            Wanted::Own(after) => {
+                Some(self.read_own(&mut stream, &group, &consumer, *after, deferred)?)
+            }
         };
         stream.put_consumer(&group, &consumer)?;
         Ok(entries.map(Reply::Array))
@@ -115,6 +118,7 @@ impl XReadGroup {
         group: &Group,
         consumer: &Consumer,
         after: StreamId,
+        mut deferred: Deferred,
     ) -> Result<Vec<Reply>> {
         let Some(next) = after.next() else { return Ok(Vec::new()) };
         let own = stream.read().pending(group, Some(consumer), next, self.count())?;
@@ -123,10 +127,11 @@ impl XReadGroup {
             let fields = stream.read().get(pending.id)?;
             if fields.is_some() {
                 let delivery = (consumer.seen, pending.deliveries.saturating_add(1));
-                stream.put_pending(group, consumer, pending.id, delivery)?;
+                deferred.set(stream, (group, consumer), pending.id, Some(delivery))?;
             }
             entries.push(ids::entry(pending.id, fields));
         }
+        deferred.flush(stream, (group, consumer))?;
         Ok(entries)
     }
 

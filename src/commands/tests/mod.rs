@@ -4,11 +4,13 @@
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 mod bloom;
+mod bulk;
 mod dumps;
 mod effects;
 mod hashes;
 mod hyperloglog;
 mod json;
+mod json_large;
 mod keyspace;
 mod lists;
 mod pieces;
