@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 
 use bytes::Bytes;
 use resp::number;
-use storage::Lookup;
+use storage::{BATCHED_KEYS_MIN, Lookup, View};
 
 use super::introspection::syntax::{self, Argument};
 use super::{Command, by_id, names, table};
@@ -44,6 +44,17 @@ pub fn lookups<'r>(db: u32, request: &'r [Bytes]) -> impl Iterator<Item = Lookup
     };
     let named = move |key| place.words(request.len()).map(move |at| of_name(key, at));
     keys().map(of_key).chain(keys().take(1).flat_map(named))
+}
+
+/// Whether a request is long enough for [`expect_keys`] to have an effect.
+pub(crate) fn may_have_many_keys(request: &[Bytes]) -> bool {
+    request.len() > BATCHED_KEYS_MIN
+}
+
+/// Announces the keys of requests, so that the store can read them from disk in batches.
+#[doc(hidden)]
+pub fn expect_keys<'r>(view: &View<'_>, requests: impl IntoIterator<Item = &'r [Bytes]>) {
+    view.expect_keys(requests.into_iter().flat_map(table::keys_of).map(|key| (view.db(), key)));
 }
 
 /// What is the key of nearly all requests, told without a look at their rows.

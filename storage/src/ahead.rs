@@ -9,6 +9,7 @@
 //! * No budget pays for it, so it ends at the first key or page that is long, and after `TIME_MAX`.
 
 use std::borrow::Cow;
+use std::ops::Range;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
 use std::thread::available_parallelism;
@@ -35,7 +36,7 @@ const FROM_FILE: Duration = Duration::from_micros(8);
 /// What a row is expected to take in memory at most.
 const ROW_BYTES: usize = 4096;
 /// A key and a name that are longer together are not worth being looked up twice.
-const NAME_BYTES_MAX: usize = 512;
+pub(crate) const NAME_BYTES_MAX: usize = 512;
 /// Nor is what takes more steps.
 const STEPS_MAX: u64 = 64_000;
 /// The request may turn out to need none of it.
@@ -57,13 +58,14 @@ pub struct Lookup<'r> {
     pub score: Option<f64>,
 }
 
-/// How long it has taken lately to read a row from RocksDB: a moving mean, in nanoseconds.
+/// How long it has taken lately to read a row from RocksDB: a moving mean, in nanoseconds. Also counts the reads.
 #[derive(Default)]
-pub(crate) struct ReadTime(AtomicU32);
+pub(crate) struct ReadTime(AtomicU32, AtomicUsize);
 
 impl ReadTime {
     /// A row was read in that time. Of two at the same moment one may be overlooked.
     pub fn note(&self, took: Duration) {
+        self.1.fetch_add(1, Ordering::Relaxed);
         // A thread that has lost its core for a moment tells nothing of the disk.
         let took = took.min(3 * FROM_DISK).as_nanos() as u32;
         self.0.store((31 * self.0.load(Ordering::Relaxed) + took) / 32, Ordering::Relaxed);
@@ -71,17 +73,30 @@ impl ReadTime {
 
     /// How many rows are best read at the same time.
     fn at_once(&self) -> usize {
-        match Duration::from_nanos(self.0.load(Ordering::Relaxed).into()) {
-            mean if mean >= FROM_DISK => AT_ONCE,
-            mean if mean >= FROM_FILE => AT_ONCE.min(*CORES),
-            _ => 1,
-        }
+        readers_for(Duration::from_nanos(self.0.load(Ordering::Relaxed).into()))
+    }
+}
+
+/// The best number of concurrent reads, given the mean time of one.
+pub(crate) fn readers_for(mean: Duration) -> usize {
+    match mean {
+        mean if mean >= FROM_DISK => AT_ONCE,
+        mean if mean >= FROM_FILE => AT_ONCE.min(*CORES),
+        _ => 1,
     }
 }
 
 impl Txn<'_> {
     /// Fetches what is going to be looked up, if that is worth while. `count` is about how many there are.
-    pub fn read_ahead<'r>(&self, count: usize, lookups: impl Iterator<Item = Lookup<'r>>) {
+    pub fn read_ahead<'r>(&self, count: usize, mut lookups: impl Iterator<Item = Lookup<'r>>) {
+        self.fill_cache(count, lookups.by_ref());
+        if count >= MANY {
+            self.view().expect_keys(lookups.map(|it| (it.db, it.key)));
+        }
+    }
+
+    /// Fetches the first lookups at once. Later keys are left to [`crate::batches`].
+    fn fill_cache<'r>(&self, count: usize, lookups: impl Iterator<Item = Lookup<'r>>) {
         let core = self.core;
         // More might push out what was fetched first.
         let lookups = lookups.take(core.cache.bytes_max() / ROW_BYTES);
@@ -95,6 +110,11 @@ impl Txn<'_> {
 }
 
 impl Core {
+    /// Whether lookups are likely to read files.
+    pub fn exceeds_cache(&self) -> bool {
+        self.readers_wanted() > 1 || self.rocks.user_file_bytes() > self.cache.bytes_max() as u64
+    }
+
     fn readers_wanted(&self) -> usize {
         if self.options.background { self.read_time.at_once() } else { 1 }
     }
@@ -123,30 +143,55 @@ impl Lookup<'_> {
 
 /// By so many threads, of which the caller's is one.
 fn fetch_all(core: &Core, lookups: &[Lookup<'_>], threads: usize) {
-    let (next, begun) = (AtomicUsize::new(0), Instant::now());
-    let fetch = || {
-        while let Some(lookup) = lookups.get(next.fetch_add(1, Ordering::Relaxed)) {
-            if !lookup.fetch(core) || begun.elapsed() > TIME_MAX {
-                next.store(lookups.len(), Ordering::Relaxed);
-            }
-        }
+    let begun = Instant::now();
+    let seen = AtomicUsize::new(usize::MAX);
+    // Members share pages. Once many in a row needed no read, their collection is cached.
+    let is_cached = |at: usize| {
+        let reads = core.read_time.1.load(Ordering::Relaxed);
+        at.is_multiple_of(MANY)
+            && seen.swap(reads, Ordering::Relaxed) == reads
+            && lookups.last().is_some_and(|last| last.key == lookups[at].key)
     };
-    core.readers.beside_caller(threads).in_place_scope(|scope| {
-        (1..threads.min(lookups.len())).for_each(|_| scope.spawn(|_| fetch()));
-        fetch();
-    });
+    let fetch =
+        |at: usize| !is_cached(at) && lookups[at].fetch(core) && begun.elapsed() <= TIME_MAX;
+    core.readers.run(false, threads, 0..lookups.len(), fetch);
 }
 
 /// Threads that wait for rows, for all stores of a node. There are none until they are needed.
 ///
 /// Idle threads of a pool wake each other and look for work, so there is a small one for rows from the system's
-/// copy of files, and a large one for the disk.
+/// copy of files, and a large one for the disk. Snapshot reads have their own pools, because threads inherit their low
+/// priority and apply must not wait for them.
 #[derive(Clone, Default)]
-pub(crate) struct Readers(Arc<[OnceLock<ThreadPool>; 2]>);
+pub(crate) struct Readers(Arc<[[OnceLock<ThreadPool>; 2]; 2]>);
 
 impl Readers {
-    fn beside_caller(&self, at_once: usize) -> &ThreadPool {
-        self.0[usize::from(at_once == AT_ONCE)].get_or_init(|| {
+    /// Calls `read` with each number until it returns false, on at least two threads including the caller's.
+    pub fn run(
+        &self,
+        for_snapshot: bool,
+        threads: usize,
+        numbers: Range<usize>,
+        read: impl Fn(usize) -> bool + Sync,
+    ) {
+        let next = AtomicUsize::new(numbers.start);
+        let work = || {
+            while let Some(at) =
+                Some(next.fetch_add(1, Ordering::Relaxed)).filter(|at| *at < numbers.end)
+            {
+                if !read(at) {
+                    next.store(numbers.end, Ordering::Relaxed);
+                }
+            }
+        };
+        self.beside_caller(for_snapshot, threads).in_place_scope(|scope| {
+            (1..threads.min(numbers.len())).for_each(|_| scope.spawn(|_| work()));
+            work();
+        });
+    }
+
+    fn beside_caller(&self, for_snapshot: bool, at_once: usize) -> &ThreadPool {
+        self.0[usize::from(for_snapshot)][usize::from(at_once == AT_ONCE)].get_or_init(|| {
             let threads = ThreadPoolBuilder::new().num_threads(at_once - 1);
             let threads = threads.thread_name(|number| format!("read-{number}"));
             threads.build().expect("a node may have a few more threads")

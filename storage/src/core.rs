@@ -27,12 +27,13 @@ use crate::Millis;
 use crate::ahead::{ReadTime, Readers};
 use crate::cache::Cache;
 use crate::collect::Deleted;
+use crate::cursors::Cursors;
 use crate::dead::DeadValues;
 use crate::drain::Signal;
 use crate::error::{Error, Fault, Result};
 use crate::filter::Filter;
 use crate::foreign::noted_slots;
-use crate::layout::{BACKLOG_TAG, UNCOLLECTED_KEY};
+use crate::layout::{BACKLOG_TAG, STAGED_TAG, UNCOLLECTED_KEY};
 use crate::lineage::Lineage;
 use crate::options::{Open, Options, Shared};
 use crate::overlay::Overlay;
@@ -40,12 +41,12 @@ use crate::pace::Pace;
 use crate::rocks::Looked;
 use crate::root::Root;
 use crate::row::{Column, Row, hash};
-use crate::scan::Cursors;
 use crate::snapshot::Held;
 use crate::steps::Steps;
 use crate::suspend::LazyRocks;
 use crate::table::Dirty;
 use crate::usage::UsageTable;
+use crate::vacant::Vacancies;
 
 /// Dirty rows that a drain is writing, and the root row that belongs to them.
 pub(crate) struct Frozen {
@@ -69,6 +70,8 @@ pub(crate) struct Published {
     pub drains: u64,
     /// Which keys there may be.
     pub filter: Filter,
+    /// The expiry index has no row before this key, so sweeps need not pass the deletions there.
+    pub expiry_floor: Option<Row>,
 }
 
 impl Published {
@@ -95,6 +98,7 @@ impl Published {
 pub(crate) struct Counters {
     pub rocks_reads: AtomicU64,
     pub drained_rows: AtomicU64,
+    pub expirable: AtomicU64,
     pub expired: AtomicU64,
     pub expired_fields: AtomicU64,
     pub evicted_scripts: AtomicU64,
@@ -128,8 +132,6 @@ pub(crate) struct Core {
     pub drain: Mutex<Dirty>,
     pub signal: Signal,
     pub counters: Counters,
-    /// No row of the expiry index in RocksDB that is still valid has a deadline before this.
-    pub expiry_floor: AtomicU64,
     /// After so many commits that was the first deadline. It is asked for all the time, also of stores that are idle.
     pub next_deadline: Mutex<Option<(u64, Option<Millis>)>>,
     pub readers: Readers,
@@ -148,6 +150,7 @@ pub(crate) struct Core {
     /// Threads of all stores that wait for room on the disk.
     pub awaiting_room: Arc<AtomicU64>,
     pub cursors: Cursors,
+    pub vacancies: Vacancies,
     /// The rows of all other slots than these are collected.
     pub only_slots: Mutex<Range<u16>>,
     pub pace: Pace,
@@ -185,7 +188,6 @@ impl Core {
             drain: Mutex::default(),
             signal: Signal::default(),
             counters: Counters::default(),
-            expiry_floor: AtomicU64::new(0),
             next_deadline: Mutex::default(),
             readers: shared.readers.clone(),
             read_time: ReadTime::default(),
@@ -196,6 +198,7 @@ impl Core {
             collections_wait: AtomicBool::new(false),
             awaiting_room: shared.awaiting_room.clone(),
             cursors: Cursors::default(),
+            vacancies: Vacancies::default(),
             pace: shared.pace.clone(),
             open: shared.open(),
             held: Held::default(),
@@ -262,7 +265,7 @@ impl Core {
         let owner = self.owner(column, row.key());
         match column {
             // All that is written passes through the backlog, and would push out what is read.
-            Column::System if row.key()[0] == BACKLOG_TAG => {}
+            Column::System if matches!(row.key()[0], BACKLOG_TAG | STAGED_TAG) => {}
             Column::Meta if self.options.is_loading => self.cache.remove(owner, row_hash, row),
             _ => self.cache.put(owner, row_hash, row),
         }

@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use rocksdb::WriteBatch;
+use throttle::activity::Activity;
 
 use crate::PREFETCHED_MAX;
 use crate::collect::Collector;
@@ -54,6 +55,8 @@ struct State {
     is_running: bool,
     /// The one that runs, or ran last.
     thread: Option<JoinHandle<()>>,
+    /// The thread that began the latest write-back. Its work is the progress of a waiting commit.
+    writer: Option<Activity>,
 }
 
 impl State {
@@ -106,10 +109,12 @@ impl Signal {
     }
 
     /// Waits until `has_room`, as long as drains succeed.
-    fn wait_for_room(&self, has_room: impl Fn() -> bool) {
+    fn wait_for_room(&self, has_room: impl Fn() -> bool, is_disk_full: impl Fn() -> bool) {
         let mut state = self.state.lock();
         while !has_room() && !state.has_failed && !state.is_stopping {
-            self.room.wait_for(&mut state, Duration::from_millis(50));
+            let writer = state.writer.clone().filter(|_| !is_disk_full());
+            let wait = || self.room.wait_for(&mut state, Duration::from_millis(50));
+            Activity::waiting_for(writer, wait);
         }
     }
 
@@ -216,7 +221,8 @@ impl Core {
         self.notify(is_full);
         let limit = self.dirty_bytes_max().saturating_mul(2);
         if dirty_bytes >= limit {
-            self.signal.wait_for_room(|| self.read().active.bytes < limit);
+            let is_disk_full = || self.awaiting_room.load(Ordering::Relaxed) > 0;
+            self.signal.wait_for_room(|| self.read().active.bytes < limit, is_disk_full);
         }
         self.check()
     }
@@ -239,8 +245,10 @@ impl Core {
 
     fn drain_locked(&self, spare: &mut MutexGuard<'_, Dirty>) -> Result<()> {
         let Some(frozen) = self.freeze(spare) else { return Ok(()) };
+        self.signal.state.lock().writer = Some(Activity::current());
         let _hurry = (frozen.dirty.bytes >= self.dirty_bytes_max()).then(|| self.pace.hurry());
-        self.with_room(|| self.rocks.writable().and_then(|it| it.write(self.batch(&it, &frozen))))?;
+        let write = || self.rocks.writable().and_then(|it| it.write(self.batch(&it, &frozen)));
+        self.vacancies.during_write(&frozen, || self.with_room(write))?;
         Counters::add(&self.counters.drained_rows, frozen.dirty.rows as u64);
         self.settle_all(&frozen);
         if self.dead_keys.load(Ordering::Relaxed) > 0 {
@@ -342,7 +350,7 @@ impl Core {
                 }
                 if !row.is_present() {
                     batch.delete_cf(family, row.key());
-                    self.deleted.add(column, 1);
+                    self.deleted.note(column, row.key());
                 } else if let Some(edits) = self.edits_of(column, *hash, row) {
                     batch.merge_cf(family, row.key(), edits);
                 } else {

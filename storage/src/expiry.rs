@@ -4,19 +4,28 @@
 //! * Which keys a sweep removes depends on the log alone: the index holds the same rows on every
 //!   replica, for only transactions write to it, and no compaction filter touches it.
 
-use std::sync::atomic::Ordering;
+use std::ops::Bound;
 
 use crate::Millis;
 use crate::core::Core;
 use crate::error::Result;
+use crate::header::{Header, Kind};
 use crate::layout::{EXPIRY_TAG, RowKey, end_of, key_in, parse_expiry, space_in};
 use crate::row::{Column, Row};
 use crate::share::is_foreign;
 use crate::txn::Txn;
 
+/// One change counts at most this many fields without a TTL, so that renaming a huge hash causes no huge sweep.
+const COUNTED_FIELDS_MAX: u64 = 100_000;
+
 /// The first row the index can have for a deadline.
 fn index_key(deadline: Millis) -> RowKey {
     RowKey::expiry(deadline, b"")
+}
+
+/// The key from which the index is read.
+fn start_of(floor: Option<&Row>) -> &[u8] {
+    floor.map_or(&[EXPIRY_TAG], Row::key)
 }
 
 impl Txn<'_> {
@@ -25,12 +34,17 @@ impl Txn<'_> {
     /// are in [`crate::Touched::expired`].
     pub fn sweep(&mut self, limit: usize) -> Result<usize> {
         let (db, mut left) = (self.db(), limit);
-        for row_key in self.due(limit)? {
+        let due = self.due(limit)?;
+        self.view().expect_keys(due.iter().filter_map(|row| {
+            let (_, meta) = parse_expiry(row.key()).ok()?;
+            Some((self.state.root.db_of(space_in(meta))?, key_in(meta)))
+        }));
+        for row in due {
             if left == 0 {
                 break;
             }
-            let (deadline, meta) = parse_expiry(&row_key)?;
-            self.state.swept_to = Some(deadline);
+            let (_, meta) = parse_expiry(row.key())?;
+            self.state.swept_to = Some(row.clone());
             let root = &self.state.root;
             left -= match root.db_of(space_in(meta)).filter(|_| !is_foreign(root, meta)) {
                 Some(db) => {
@@ -40,14 +54,15 @@ impl Txn<'_> {
                     fields.max(1) as usize
                 }
                 None => {
-                    self.put_row(Column::System, Row::absent(&row_key));
+                    self.put_row(Column::System, row.clone());
                     1
                 }
             };
         }
         self.select(db);
         if left > 0 {
-            self.state.swept_to = Some(self.now().saturating_add(1));
+            self.state.swept_to =
+                Some(Row::absent(index_key(self.now().saturating_add(1)).bytes()));
         }
         Ok(limit - left)
     }
@@ -59,17 +74,51 @@ impl Txn<'_> {
         self.state.root.log_time = self.now().min(to);
     }
 
-    /// Rows of the index that are due, oldest first.
-    fn due(&self, limit: usize) -> Result<Vec<Vec<u8>>> {
-        let from = index_key(self.core.expiry_floor.load(Ordering::Relaxed));
+    /// Updates the index for a changed header.
+    pub(crate) fn update_expiry(
+        &mut self,
+        meta: &[u8],
+        old: Option<&Header>,
+        new: Option<&Header>,
+    ) {
+        // Any new field may get a TTL later.
+        let fields =
+            |it: Option<&Header>| it.filter(|it| it.kind == Kind::Hash).map_or(0, |it| it.size);
+        let has_ttls = new.is_some_and(|header| header.fields.is_some());
+        let added = fields(new).saturating_sub(fields(old));
+        self.state.expirable += if has_ttls { added } else { added.min(COUNTED_FIELDS_MAX) };
+        let [before, after] = [old, new].map(|header| header.and_then(Header::next_deadline));
+        if before == after {
+            return;
+        }
+        if let Some(before) = before {
+            self.put_row(Column::System, Row::absent(RowKey::expiry(before, meta).bytes()));
+        }
+        if let Some(after) = after {
+            self.state.expirable += u64::from(before.is_none());
+            let row = Row::of(RowKey::expiry(after, meta).bytes(), b"");
+            // A hash can be renamed or copied while it has expired fields.
+            if after <= self.now() && row.key() < self.expiry_floor() {
+                self.state.swept_to = Some(row.clone());
+            }
+            self.put_row(Column::System, row);
+        }
+    }
+
+    fn expiry_floor(&self) -> &[u8] {
+        start_of(self.state.swept_to.as_ref().or(self.published.expiry_floor.as_ref()))
+    }
+
+    /// The deletions of the index rows that are due, oldest first.
+    fn due(&self, limit: usize) -> Result<Vec<Row>> {
         let until = end_of(index_key(self.now()).bytes());
         let view = self.view();
-        let mut rows = view.ordered(Column::System, from.bytes(), until.as_deref())?;
+        let mut rows = view.ordered(Column::System, self.expiry_floor(), until.as_deref())?;
         let mut due = Vec::new();
         while due.len() < limit
             && let Some((key, _)) = rows.row()
         {
-            due.push(key.to_vec());
+            due.push(Row::absent(key));
             rows.advance()?;
         }
         Ok(due)
@@ -88,15 +137,17 @@ impl Core {
     }
 
     fn find_next_deadline(&self) -> Result<Option<Millis>> {
-        let from = index_key(self.expiry_floor.load(Ordering::Relaxed));
+        let floor = self.read().expiry_floor.clone();
         let until = end_of(&[EXPIRY_TAG]);
         // Read before, so that nobody has to wait for a file while the state is locked.
         if let Some(rocks) = self.rocks.if_open() {
-            rocks.rows(Column::System, from.bytes(), until.as_deref()).status()?;
+            rocks.rows(Column::System, start_of(floor.as_ref()), until.as_deref()).status()?;
         }
         let published = self.read();
+        let from = start_of(published.expiry_floor.as_ref());
         let dirty = published.layers().filter_map(|dirty| {
-            let first = dirty.expiry.iter().find(|row| row.is_present())?;
+            let mut rows = dirty.expiry.range::<[u8], _>((Bound::Included(from), Bound::Unbounded));
+            let first = rows.find(|row| row.is_present())?;
             Some(parse_expiry(first.key()).map(|(deadline, _)| deadline))
         });
         let dirty = dirty.collect::<Result<Vec<_>>>()?.into_iter().min();
@@ -104,7 +155,7 @@ impl Core {
             // That key may be gone since. To be sure is not worth opening all stores after an election.
             return Ok(dirty.into_iter().chain(self.rocks.left.load().next_deadline).min());
         };
-        let mut stored = rocks.rows(Column::System, from.bytes(), until.as_deref());
+        let mut stored = rocks.rows(Column::System, from, until.as_deref());
         while let Some(key) = stored.key() {
             let is_hidden = published.layers().any(|dirty| dirty.expiry.contains(key));
             if !is_hidden {
@@ -115,12 +166,5 @@ impl Core {
         }
         stored.status()?;
         Ok(dirty)
-    }
-}
-
-/// Moves the floor of the index up to where a sweep got.
-pub(crate) fn raise_floor(core: &Core, swept_to: Option<Millis>) {
-    if let Some(deadline) = swept_to {
-        core.expiry_floor.fetch_max(deadline, Ordering::Relaxed);
     }
 }

@@ -3,12 +3,15 @@
 //! Invariants
 //! * Undone in reverse order, the log of changes leads back to any savepoint exactly.
 
+use std::cell::OnceCell;
+
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry as Place;
 
 use crate::PREFETCHED_MAX;
 use crate::core::Published;
 use crate::row::{Column, Row, hash};
+use crate::sorted::Sorted;
 use crate::table::part_of;
 
 /// An empty overlay does not keep room for more changes than this.
@@ -27,6 +30,8 @@ pub(crate) struct Change {
 struct Undo {
     index: u32,
     before: Before,
+    /// The previous value of [`Change::noted`].
+    noted: u64,
 }
 
 enum Before {
@@ -45,6 +50,8 @@ pub(crate) struct Overlay {
     by_key: HashTable<u32>,
     undo: Vec<Undo>,
     replaced: Vec<Row>,
+    /// By column: the indexes that ordered reads have built.
+    sorted: [OnceCell<Sorted>; Column::ALL.len()],
     /// The savepoint for which changes are noted; 0 if there is none.
     savepoint: u64,
     savepoints: u64,
@@ -60,36 +67,40 @@ impl Overlay {
 
     /// Changes a row.
     pub fn put(&mut self, column: Column, hash: u64, row: Row) {
+        if let Some(sorted) = self.sorted[column as usize].get_mut() {
+            sorted.put(&row);
+        }
         let Self { changes, by_key, undo, savepoint, .. } = self;
         let noted = *savepoint;
         let same = |&index: &u32| is(&changes[index as usize], column, row.key());
-        let (index, before) = match by_key.entry(hash, same, |&index| changes[index as usize].hash)
-        {
+        let undone = match by_key.entry(hash, same, |&index| changes[index as usize].hash) {
             Place::Occupied(place) => {
                 let index = *place.get();
                 let change = &mut changes[index as usize];
                 let before = std::mem::replace(&mut change.row, row);
                 // Once is enough: a page that changes a thousand times has one state to go back to.
-                if std::mem::replace(&mut change.noted, noted) == noted {
+                let previous = std::mem::replace(&mut change.noted, noted);
+                if previous == noted {
                     return;
                 }
-                (index, Before::Row(before))
+                Undo { index, before: Before::Row(before), noted: previous }
             }
             Place::Vacant(place) => {
                 let index = changes.len() as u32;
                 place.insert(index);
                 changes.push(Change { column, hash, row, noted });
-                (index, Before::Nothing)
+                Undo { index, before: Before::Nothing, noted: 0 }
             }
         };
         if noted != 0 {
-            undo.push(Undo { index, before });
+            undo.push(undone);
         }
     }
 
     /// Changes a number within the value of a row that is there. The transaction copies the row once, not
     /// for each change: only the number is noted.
     pub fn renumber(&mut self, column: Column, mut row: Row, at: usize, new: [u8; 8]) {
+        self.sorted[column as usize].take();
         let Self { changes, by_key, .. } = self;
         let hash = hash(row.key());
         let is_row = |&index: &u32| is(&changes[index as usize], column, row.key());
@@ -101,13 +112,19 @@ impl Overlay {
         let change = &mut changes[index as usize];
         let before = Before::Number(at, change.row.renumber(at, new));
         if ![0, change.noted].contains(&self.savepoint) {
-            self.undo.push(Undo { index, before });
+            self.undo.push(Undo { index, before, noted: change.noted });
         }
     }
 
     /// All changes.
     pub fn changes(&self) -> &[Change] {
         &self.changes
+    }
+
+    /// The changed rows of a column, in order.
+    pub fn sorted(&self, column: Column) -> &Sorted {
+        let changes = self.changes.iter().filter(|change| change.column == column);
+        self.sorted[column as usize].get_or_init(|| Sorted::new(column, changes.map(|it| &it.row)))
     }
 
     /// Begins to note changes for a new savepoint. Returns how far the log of changes is, and the
@@ -117,8 +134,28 @@ impl Overlay {
         (self.undo.len(), std::mem::replace(&mut self.savepoint, self.savepoints))
     }
 
+    /// Whether there is anything to take back to a mark.
+    pub fn has_changed_since(&self, mark: usize) -> bool {
+        self.undo.len() > mark
+    }
+
+    /// Hands the changes since a mark to the enclosing savepoint. That needs only the first version of each row, so
+    /// the undo log does not grow with the number of commands in a script.
+    pub fn merge_savepoint(&mut self, mark: usize, outer: u64) {
+        if outer != 0 {
+            let is_redundant = |undo: &mut Undo| {
+                if !matches!(undo.before, Before::Number(..)) {
+                    self.changes[undo.index as usize].noted = outer;
+                }
+                undo.noted == outer
+            };
+            self.undo.extract_if(mark.., is_redundant).for_each(drop);
+        }
+        self.end_savepoint(outer);
+    }
+
     /// Goes on for the savepoint before.
-    pub fn end_savepoint(&mut self, before: u64) {
+    fn end_savepoint(&mut self, before: u64) {
         self.savepoint = before;
         if before == 0 {
             self.undo.clear();
@@ -127,10 +164,16 @@ impl Overlay {
 
     /// Takes back every change after a mark.
     pub fn undo_to(&mut self, mark: usize) {
-        for Undo { index, before } in self.undo.drain(mark..).rev() {
+        for Undo { index, before, noted } in self.undo.drain(mark..).rev() {
             let change = &mut self.changes[index as usize];
+            let sorted = &mut self.sorted[change.column as usize];
+            match (&before, sorted.get_mut()) {
+                (Before::Row(row), Some(sorted)) => sorted.put(row),
+                (Before::Nothing, Some(sorted)) => sorted.remove(&change.row),
+                _ => *sorted = OnceCell::new(),
+            }
             match before {
-                Before::Row(row) => (change.row, change.noted) = (row, 0),
+                Before::Row(row) => (change.row, change.noted) = (row, noted),
                 Before::Number(at, number) => {
                     change.row.renumber(at, number);
                 }
@@ -169,6 +212,7 @@ impl Overlay {
         }
         self.changes.clear();
         self.replaced.clear();
+        self.sorted = Default::default();
         self.by_key.clear();
         self.end_savepoint(0);
     }
@@ -210,9 +254,27 @@ mod tests {
         assert_eq!(value(&overlay, "c"), None);
         overlay.undo_to(mark);
         assert_eq!(value(&overlay, "a").as_deref(), Some("1"));
-        assert_eq!((value(&overlay, "b"), overlay.changes().len()), (None, 1));
+        assert_eq!((value(&overlay, "b"), overlay.changes.len()), (None, 1));
         put(&mut overlay, "b", "6");
         assert_eq!(value(&overlay, "b").as_deref(), Some("6"));
+    }
+
+    #[test]
+    fn released_savepoints_leave_one_version_of_a_row() {
+        let mut overlay = Overlay::default();
+        put(&mut overlay, "a", "first");
+        let (start, _) = overlay.begin_savepoint();
+        for round in 0..100 {
+            let (mark, outer) = overlay.begin_savepoint();
+            ["a", "b"].iter().for_each(|key| put(&mut overlay, key, &round.to_string()));
+            if round % 3 == 0 {
+                overlay.undo_to(mark);
+            }
+            overlay.merge_savepoint(mark, outer);
+        }
+        assert_eq!((overlay.undo.len(), value(&overlay, "a").as_deref()), (2, Some("98")));
+        overlay.undo_to(start);
+        assert_eq!((value(&overlay, "a").as_deref(), value(&overlay, "b")), (Some("first"), None));
     }
 
     #[test]

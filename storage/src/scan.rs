@@ -1,9 +1,9 @@
-//! All keys of a database, in the order of their slots: SCAN, KEYS, RANDOMKEY. Within a slot they are in the
+//! All keys of a database, in the order of their slots: SCAN and KEYS. Within a slot they are in the
 //! order of their names.
 //!
 //! A cursor is the slot and a hash of the last key that was returned, so that it means the same on
 //! every replica and to a restarted one. Keys that are there from the first call to the last are
-//! returned; if the key of the cursor is gone, its slot may be returned once more.
+//! returned; if the key of the cursor is gone and [forgotten](crate::cursors), its slot is returned once more.
 //!
 //! Invariants
 //! * What a transaction is answered follows from its state: it takes no hints, which differ by node.
@@ -13,23 +13,16 @@
 use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
-use parking_lot::Mutex;
 
 use crate::error::Result;
-use crate::header::{Entry, Header};
-use crate::layout::{RowKey, key_in, slot_in, space_in};
-use crate::ordered::Ordered;
-use crate::row::{Column, hash};
+use crate::header::Header;
+use crate::layout::{RowKey, key_in, slot_in};
+use crate::row::hash;
 use crate::slot::SLOTS;
-use crate::steps::{KEY_PASSED, SEEK, WALK};
 use crate::view::View;
 
 /// With the 14 bits of a slot 53, which is what JavaScript and Lua keep of a number.
 const HASH_BITS: u32 = 39;
-/// Cursors whose keys are remembered.
-const CURSORS: usize = 256;
-/// Neighbours among which a random key is chosen.
-const CANDIDATES: usize = 16;
 
 /// Where a walk goes from the key that it is at.
 #[derive(Debug)]
@@ -71,13 +64,10 @@ impl View<'_> {
         let Some(space) = self.space() else { return Ok(after) };
         let start =
             self.resume(space, cursor)?.max(RowKey::slot(slots.start, space).bytes().to_vec());
-        let (mut next, mut left) = (after, count.max(1));
-        self.for_each_row(space, &start, |row_key, header| {
-            if slot_in(row_key) >= slots.end {
-                return ControlFlow::Break(());
-            }
+        let (mut next, mut left) = (None, count.max(1));
+        self.for_each_row_before(slots.end, space, &start, |row_key, header| {
             // The row of the cursor itself was returned by the call that made the cursor.
-            if cursor_at(row_key) == cursor && row_key == start {
+            if row_key == start && cursor_at(row_key) == cursor {
                 return ControlFlow::Continue(());
             }
             if self.is_live(header) {
@@ -87,11 +77,12 @@ impl View<'_> {
             if left > 0 || cursor_at(row_key) == cursor {
                 return ControlFlow::Continue(());
             }
-            next = cursor_at(row_key);
-            self.core.cursors.remember(next, row_key);
+            next = Some((cursor_at(row_key), Bytes::copy_from_slice(key_in(row_key))));
             ControlFlow::Break(())
         })?;
-        Ok(next)
+        let next_cursor = next.as_ref().map_or(after, |(cursor, _)| *cursor);
+        self.advance_cursor(cursor, next)?;
+        Ok(next_cursor)
     }
 
     /// Calls `f` with every key until it breaks.
@@ -106,65 +97,23 @@ impl View<'_> {
         mut f: impl FnMut(&[u8], &Header) -> W,
     ) -> Result<()> {
         let Some(space) = self.space() else { return Ok(()) };
-        self.for_each_row(space, RowKey::slot(slots.start, space).bytes(), |row_key, header| {
-            if slot_in(row_key) >= slots.end {
-                Walk::Stop
-            } else if self.is_live(header) {
-                f(key_in(row_key), header).into()
-            } else {
-                Walk::Next
-            }
+        let start = RowKey::slot(slots.start, space);
+        self.for_each_row_before(slots.end, space, start.bytes(), |row_key, header| {
+            if self.is_live(header) { f(key_in(row_key), header).into() } else { Walk::Next }
         })
-    }
-
-    /// Some key; which one depends on nothing but the seed and the keys there are. All keys come
-    /// about equally often, unless hash tags crowd them into few slots.
-    pub fn random_key(&self, seed: u64) -> Result<Option<Bytes>> {
-        let Some(space) = self.space() else { return Ok(None) };
-        let mut seed = seed;
-        let mut below = |bound: u64| {
-            let number = seed % bound;
-            seed /= bound;
-            number
-        };
-        let slots = self.slots().len().max(1) as u64;
-        let slot = self.slots().start + below(slots) as u16;
-        let skip = below(self.key_count() / slots + 1);
-        let choice = below(CANDIDATES as u64) as usize;
-        let mut candidates = self.some_keys(space, slot, skip)?;
-        if candidates.is_empty() {
-            candidates = self.some_keys(space, 0, 0)?;
-        }
-        let choice = choice % candidates.len().max(1);
-        Ok(candidates.into_iter().nth(choice))
-    }
-
-    /// A few keys from `slot` on, after some that are skipped.
-    fn some_keys(&self, space: u32, slot: u16, mut skip: u64) -> Result<Vec<Bytes>> {
-        let mut keys = Vec::new();
-        self.for_each_row(space, RowKey::slot(slot, space).bytes(), |row_key, header| {
-            if skip > 0 {
-                skip -= 1;
-            } else if self.is_live(header) {
-                keys.push(Bytes::copy_from_slice(key_in(row_key)));
-            }
-            if keys.len() < CANDIDATES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        })?;
-        Ok(keys)
     }
 
     /// The row key from which a scan goes on: that of the cursor's key if it is known or still
     /// there, or the beginning of its slot.
     fn resume(&self, space: u32, cursor: u64) -> Result<Vec<u8>> {
-        if self.is_committed()
-            && let Some(row_key) = self.core.cursors.recall(cursor, space)
-        {
-            return Ok(row_key);
-        }
         let slot = slot_of_cursor(cursor);
         let start = RowKey::slot(slot, space);
         let mut found = None;
-        if cursor != 0 {
+        // Even cursors stand for the start of a slot.
+        if cursor % 2 == 1 || (cursor != 0 && self.uses_released_scans()) {
+            if let Some(name) = self.recall_cursor(cursor)? {
+                return Ok([start.bytes(), &name].concat());
+            }
             self.for_each_row(space, start.bytes(), |row_key, _| {
                 if slot_in(row_key) == slot && cursor_at(row_key) != cursor {
                     return ControlFlow::Continue(());
@@ -174,47 +123,6 @@ impl View<'_> {
             })?;
         }
         Ok(found.unwrap_or_else(|| start.bytes().to_vec()))
-    }
-
-    /// Calls `f` with the rows of a space from `start` on, dead or alive, until it breaks. By the budget
-    /// each slot in between costs a seek, as if all had rows of other databases: those that died are gone
-    /// on one node and still there on another.
-    pub(crate) fn for_each_row<W: Into<Walk>>(
-        &self,
-        space: u32,
-        start: &[u8],
-        mut f: impl FnMut(&[u8], &Header) -> W,
-    ) -> Result<()> {
-        self.steps().spend_by_rule(WALK)?;
-        let own = self.slots();
-        let [first, until] = [(own.start, space), (own.end, 0)].map(|it| RowKey::slot(it.0, it.1));
-        let start = start.max(first.bytes()).min(until.bytes());
-        let mut rows = self.ordered(Column::Meta, start, Some(until.bytes()))?;
-        let mut reached = slot_in(start);
-        let seek = |rows: &mut Ordered<'_>, slot: u16, name: &[u8]| {
-            self.steps().spend(SEEK + name.len() as u64)?;
-            rows.seek(&[RowKey::slot(slot, space).bytes(), name].concat())
-        };
-        while let Some((row_key, value)) = rows.row() {
-            let (slot, other) = (slot_in(row_key), space_in(row_key));
-            if other == space {
-                self.steps().spend_by_rule(SEEK * u64::from(slot - reached))?;
-                reached = slot;
-                self.steps().spend(KEY_PASSED)?;
-                self.steps().hold(row_key.len() as u64)?;
-                match f(row_key, &Entry::decode(value)?.header).into() {
-                    Walk::Next => rows.advance()?,
-                    Walk::SkipTo(name) => seek(&mut rows, slot, &name)?,
-                    Walk::NextSlot(name) => seek(&mut rows, slot + 1, &name)?,
-                    Walk::Stop => return Ok(()),
-                }
-            } else {
-                self.steps().spend_here(SEEK)?;
-                let next_slot = if other < space { slot } else { slot + 1 };
-                rows.seek(RowKey::slot(next_slot, space).bytes())?;
-            }
-        }
-        self.steps().spend_by_rule(SEEK * u64::from(own.end - reached))
     }
 }
 
@@ -233,53 +141,4 @@ pub fn cursor_of_slot(slot: u16) -> u64 {
 fn cursor_at(row_key: &[u8]) -> u64 {
     let hash = hash(key_in(row_key)) >> (64 - HASH_BITS) | 1;
     u64::from(slot_in(row_key)) << HASH_BITS | hash
-}
-
-/// Row keys of recent cursors. A mere hint: with one, a scan need not look for its place.
-#[derive(Default)]
-pub(crate) struct Cursors {
-    recent: Mutex<Vec<(u64, Vec<u8>)>>,
-}
-
-impl Cursors {
-    /// The lowest bit is always set.
-    fn place(cursor: u64) -> usize {
-        (cursor >> 1) as usize % CURSORS
-    }
-
-    fn remember(&self, cursor: u64, row_key: &[u8]) {
-        let mut recent = self.recent.lock();
-        recent.resize_with(CURSORS, Default::default);
-        let (known, lesser) = &mut recent[Self::place(cursor)];
-        let is_other = *known != cursor || space_in(lesser) != space_in(row_key);
-        if is_other || &lesser[..] > row_key {
-            (*known, *lesser) = (cursor, row_key.to_vec());
-        }
-    }
-
-    fn recall(&self, cursor: u64, space: u32) -> Option<Vec<u8>> {
-        let recent = self.recent.lock();
-        let (known, row_key) = recent.get(Self::place(cursor))?;
-        (*known == cursor && cursor != 0 && space_in(row_key) == space).then(|| row_key.clone())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn of_two_keys_with_one_cursor_the_lesser_counts() {
-        let cursors = Cursors::default();
-        let [a, b] = [b"a", b"b"].map(|key| RowKey::meta(7, key).bytes().to_vec());
-        let (lesser, greater) = if a < b { (a, b) } else { (b, a) };
-        for row_key in [&greater, &lesser, &greater] {
-            cursors.remember(9, row_key);
-        }
-        assert_eq!(cursors.recall(9, 7), Some(lesser));
-        assert_eq!(cursors.recall(9, 8), None);
-        let elsewhere = RowKey::meta(8, b"z").bytes().to_vec();
-        cursors.remember(9, &elsewhere);
-        assert_eq!((cursors.recall(9, 8), cursors.recall(9, 7)), (Some(elsewhere), None));
-    }
 }

@@ -20,11 +20,12 @@ use crate::rocks::{Rocks, Snapshot as RocksSnapshot};
 use crate::root::Root;
 use crate::row::{Column, Row};
 use crate::store::Store;
+use crate::vacant::Epoch;
 use crate::view::View;
 
 self_cell::self_cell!(
     /// A snapshot of RocksDB, which it keeps open.
-    struct Stored {
+    pub(crate) struct Stored {
         owner: Arc<Rocks>,
         #[covariant]
         dependent: RocksSnapshot,
@@ -32,6 +33,11 @@ self_cell::self_cell!(
 );
 
 impl Stored {
+    /// See [`Rocks::meta_rows`].
+    pub fn meta_rows(&self, until: &[u8]) -> DBRawIterator<'_> {
+        self.borrow_owner().meta_rows(Some(self.borrow_dependent()), true, until)
+    }
+
     fn get(&self, column: Column, key: &[u8]) -> Result<Option<DBPinnableSlice<'_>>> {
         self.borrow_owner().get_in(self.borrow_dependent(), column, key)
     }
@@ -40,7 +46,8 @@ impl Stored {
 /// One state, which stays as it is.
 pub struct Snapshot<'s> {
     pub(crate) core: &'s Core,
-    rocks: Stored,
+    pub(crate) rocks: Arc<Stored>,
+    pub(crate) epoch: Arc<Epoch>,
     /// Without dirty rows.
     pub(crate) published: Published,
     spaces: Arc<[u32]>,
@@ -58,13 +65,14 @@ impl<'s> Snapshot<'s> {
     pub(crate) fn new(core: &'s Core) -> Result<Self> {
         // Locked, so that no space dies unseen between the snapshot and its being noted.
         let mut held = core.held.0.lock();
-        let rocks = Stored::new(core.rocks.readable()?, |rocks| rocks.snapshot());
+        let open = || Ok(Arc::new(Stored::new(core.rocks.readable()?, |rocks| rocks.snapshot())));
+        let (rocks, epoch) = core.vacancies.observe(open)?;
         let value = rocks.get(Column::System, ROOT_KEY)?;
         let (root, applied) = value.map_or(Ok(Default::default()), |value| Root::decode(&value))?;
         let spaces: Arc<[u32]> = root.spaces.iter().map(|(_, space)| space.id).collect();
         held.push(Arc::clone(&spaces));
         let published = Published { root, applied, ..Published::default() };
-        Ok(Self { core, rocks, published, spaces })
+        Ok(Self { core, rocks, epoch, published, spaces })
     }
 
     /// One of its databases, for a reader whose clock shows `clock`.

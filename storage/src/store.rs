@@ -12,9 +12,9 @@ use crate::Millis;
 use crate::collect;
 use crate::core::{Core, Counters};
 use crate::error::Result;
-use crate::expiry::raise_floor;
 use crate::limits::Limits;
 use crate::options::{Options, Shared};
+use crate::row::{Column, hash};
 use crate::stats::Stats;
 use crate::touched::Touched;
 use crate::txn::Txn;
@@ -72,6 +72,12 @@ impl Store {
         self.core.next_deadline()
     }
 
+    /// A counter that grows at least as fast as the number of keys and hash fields that sweeps will have to remove.
+    #[doc(hidden)]
+    pub fn expirable_writes(&self) -> u64 {
+        self.core.counters.expirable.load(Ordering::Relaxed)
+    }
+
     /// The committed state of a database, for a reader whose clock shows `clock`.
     pub fn view(&self, db: u32, clock: Millis) -> View<'_> {
         View::published(&self.core, db, clock)
@@ -89,27 +95,39 @@ impl Store {
         self.core.check()?;
         // So that slow reads are forgotten where nothing is read any more.
         self.core.read_time.note(Duration::ZERO);
-        let Txn { mut overlay, state, published, .. } = txn;
+        let Txn { mut overlay, state, published, reads, .. } = txn;
+        if let Some(cursors) = reads.into_inner().and_then(|it| it.cursors.into_inner()) {
+            let row = cursors.row();
+            overlay.put(Column::System, hash(row.key()), row);
+        }
+        Counters::add(&self.core.counters.expirable, state.expirable);
         let settles = state.root.is_settled() && !published.root.is_settled();
         drop(published);
         Counters::add(&self.core.counters.expired, state.touched.expired().count() as u64);
         Counters::add(&self.core.counters.expired_fields, state.touched.removed.expired_fields);
         Counters::add(&self.core.counters.evicted_scripts, state.touched.removed.evicted_scripts);
         Counters::add(&self.core.dead_values.pending, state.touched.buried);
+        let mut table = self.core.prepare_large_commit(overlay.changes());
         let dirty_bytes = {
             let mut published = self.core.published.write();
-            overlay.publish(&mut published);
+            match &mut table {
+                Some(table) => std::mem::swap(&mut published.active, table),
+                None => overlay.publish(&mut published),
+            }
             self.core.lineage.serve(state.root.slots());
             published.root = state.root;
+            if state.swept_to.is_some() {
+                published.expiry_floor = state.swept_to;
+            }
             published.applied = Some(applied);
             published.is_root_dirty = true;
             published.commits += 1;
             published.active.bytes
         };
+        drop(table);
         overlay.clear();
         // Fair: a drain that waits for its turn gets it before the next transaction.
         MutexGuard::unlock_fair(overlay);
-        raise_floor(&self.core, state.swept_to);
         Counters::add(&self.core.dead_keys, state.dead_keys);
         if settles {
             // A split or a move is not over until the foreign rows are gone.

@@ -7,11 +7,16 @@
 //! * A dirty row hides whatever the cache and RocksDB hold under its key.
 //! * The order of parts is the order of keys (see [`crate::layout`]).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::OnceLock;
 
-use crate::layout::EXPIRY_TAG;
+use crate::error::Result;
+use crate::layout::{EXPIRY_TAG, slot_in, space_in};
 use crate::row::{Column, Row};
 use crate::slots::Slots;
+use crate::sorted::Sorted;
+use crate::steps::{ROW_SORTED, Steps};
+use crate::vacant::Written;
 
 /// Parts of a table.
 pub(crate) const PARTS: usize = 64;
@@ -79,6 +84,10 @@ pub(crate) struct Dirty {
     pub system: Table,
     /// Rows of the expiry index, absent ones included, in order.
     pub expiry: BTreeSet<Row>,
+    /// The slots of the rows of `meta`, by space.
+    pub slots: BTreeMap<u32, Written>,
+    /// By column and part: the indexes that ordered reads have built.
+    sorted: [OnceLock<Box<[OnceLock<Sorted>]>>; Column::ALL.len()],
     /// Bytes of all of it.
     pub bytes: usize,
     /// Rows of all of it.
@@ -105,6 +114,13 @@ impl Dirty {
     /// Puts a row, and returns the one it replaces, for the caller to drop when it holds no lock.
     pub fn put(&mut self, column: Column, hash: u64, row: Row) -> Option<Row> {
         let charge = row.charge();
+        if column == Column::Meta {
+            self.slots.entry(space_in(row.key())).or_default().insert(slot_in(row.key()));
+        }
+        let indexes = self.sorted[column as usize].get_mut();
+        if let Some(index) = indexes.and_then(|it| it[part_of(row.key())].get_mut()) {
+            index.put(&row);
+        }
         let old = match column {
             Column::Meta => self.meta.put(hash, row),
             Column::Chunks => self.chunks.put(hash, row),
@@ -127,6 +143,31 @@ impl Dirty {
         self.table(column).part(part).map(|(_, row)| row).chain(expiry)
     }
 
+    /// The rows of one part and [group](crate::sorted::group_of) of a column, in order.
+    pub fn sorted(
+        &self,
+        column: Column,
+        part: usize,
+        group: u32,
+        steps: &Steps,
+    ) -> Result<Option<&BTreeSet<Row>>> {
+        match column {
+            Column::System if part == part_of(&[EXPIRY_TAG]) => return Ok(Some(&self.expiry)),
+            Column::Meta if !self.slots.get(&group).is_some_and(|it| it.touches(part)) => {
+                return Ok(None);
+            }
+            _ => {}
+        }
+        let Some(rows) = self.table(column).parts.get(part) else { return Ok(None) };
+        let indexes = self.sorted[column as usize]
+            .get_or_init(|| (0..PARTS).map(|_| OnceLock::new()).collect());
+        if indexes[part].get().is_none() {
+            steps.spend_here(rows.len() as u64 * ROW_SORTED)?;
+        }
+        let sort = || Sorted::new(column, rows.iter().map(|(_, row)| row));
+        Ok(indexes[part].get_or_init(sort).group(group))
+    }
+
     /// Whether there is nothing to write.
     pub fn is_empty(&self) -> bool {
         self.rows == 0
@@ -134,6 +175,8 @@ impl Dirty {
 
     /// Forgets everything, keeps the room for as much.
     pub fn clear(&mut self) {
+        self.sorted = Default::default();
+        self.slots.clear();
         self.meta.clear();
         self.chunks.clear();
         self.pages.clear();

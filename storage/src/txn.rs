@@ -25,16 +25,19 @@ use crate::header::{Entry, Header};
 use crate::layout::{Home, RowKey, key_in};
 use crate::limits::{Limit, Limits};
 use crate::overlay::Overlay;
+use crate::read_state::LazyReadState;
 use crate::root::{Root, Space};
 use crate::row::{Column, Row, hash};
 use crate::share::is_foreign;
-use crate::steps::{self, RowId, Steps};
+use crate::steps::{RowId, Steps};
 use crate::touched::{EXPIRED, Mark, Message, Touched};
 use crate::view::View;
 
 /// Randomness that is the same on every replica.
 pub type TxnRng = rand::rngs::ChaCha8Rng;
 
+/// The memory of a published message, in addition to its channel and payload.
+const MESSAGE_BYTES: usize = 216;
 /// Scratch space above this is given back.
 const SCRATCH_BYTES_MAX: usize = 1 << 20;
 
@@ -44,6 +47,7 @@ pub struct Txn<'s> {
     pub(crate) published: RwLockReadGuard<'s, Published>,
     pub(crate) overlay: MutexGuard<'s, Overlay>,
     pub(crate) state: State,
+    pub(crate) reads: LazyReadState,
     db: u32,
     /// Those of the entry that is being applied.
     pub restrictions: Restrictions,
@@ -82,7 +86,9 @@ pub(crate) struct State {
     /// Keys in spaces that died.
     pub dead_keys: u64,
     /// The expiry index holds nothing before this any more.
-    pub swept_to: Option<Millis>,
+    pub swept_to: Option<Row>,
+    /// See [`crate::Store::expirable_writes`].
+    pub expirable: u64,
 }
 
 /// A point of a transaction to which it can be taken back.
@@ -90,7 +96,7 @@ pub struct Savepoint {
     root: Root,
     touched: Mark,
     dead_keys: u64,
-    swept_to: Option<Millis>,
+    swept_to: Option<Row>,
     mark: usize,
     db: u32,
     before: u64,
@@ -118,18 +124,20 @@ impl<'s> Txn<'s> {
         // Nobody waits to write while `overlay` is locked, so this reader holds up nobody.
         let published = core.read();
         let root = published.root.clone();
+        let steps = Steps::at_level(root.level);
         Self {
             core,
             published,
             overlay,
             state: State { root, ..State::default() },
+            reads: LazyReadState::new(),
             db: 0,
             log_index: 0,
             entry_time: 0,
             holds_time: false,
             seed: [0; 2],
             rng: None,
-            steps: Steps::default(),
+            steps,
             caller: None,
             restrictions: Restrictions::default(),
             scratch: Vec::new(),
@@ -211,6 +219,7 @@ impl<'s> Txn<'s> {
     /// Goes on by the rules of another level.
     pub fn set_level(&mut self, level: u32) {
         self.state.root.level = level;
+        self.steps.set_level(level);
     }
 
     /// Up to which sizes values are small.
@@ -286,6 +295,7 @@ impl<'s> Txn<'s> {
     /// Names one thing more that has happened to a key which is there.
     pub fn add_event(&mut self, event: &'static str, key: &[u8]) -> Result<()> {
         let header = self.header(key)?;
+        self.steps.retain(crate::retained::EVENT_BYTES + key.len() as u64);
         self.as_event(event, |txn| {
             txn.state.touched.note(txn.db, key, header.as_ref(), header.as_ref());
         });
@@ -311,6 +321,7 @@ impl<'s> Txn<'s> {
 
     /// Publishes a message along with the changes.
     pub fn add_message(&mut self, message: Message) {
+        self.steps.retain((MESSAGE_BYTES + message.channel.len() + message.payload.len()) as u64);
         self.state.touched.messages.push(message);
     }
 
@@ -332,12 +343,12 @@ impl<'s> Txn<'s> {
         let (mark, before) = self.overlay.begin_savepoint();
         let mut spaces = std::mem::take(&mut self.spare);
         spaces.clone_from(&self.state.root.spaces);
-        let State { root, touched, dead_keys, swept_to } = &mut self.state;
+        let State { root, touched, dead_keys, swept_to, .. } = &mut self.state;
         Savepoint {
             root: Root { spaces, ..*root },
             touched: touched.mark(),
             dead_keys: *dead_keys,
-            swept_to: *swept_to,
+            swept_to: swept_to.clone(),
             mark,
             db: self.db,
             before,
@@ -346,17 +357,22 @@ impl<'s> Txn<'s> {
 
     /// Takes back everything since a savepoint.
     pub fn rollback(&mut self, mut to: Savepoint) {
+        if self.overlay.has_changed_since(to.mark) {
+            self.steps.forget_rows();
+        }
         self.overlay.undo_to(to.mark);
         std::mem::swap(&mut self.state.root, &mut to.root);
+        self.steps.set_level(self.level());
         self.state.touched.undo_to(to.touched);
-        (self.state.dead_keys, self.state.swept_to, self.db) = (to.dead_keys, to.swept_to, to.db);
+        (self.state.dead_keys, self.state.swept_to, self.db) =
+            (to.dead_keys, to.swept_to.take(), to.db);
         self.release(to);
     }
 
     /// Keeps everything since a savepoint. Its own savepoints must have ended before.
     pub fn release(&mut self, savepoint: Savepoint) {
         self.spare = savepoint.root.spaces;
-        self.overlay.end_savepoint(savepoint.before);
+        self.overlay.merge_savepoint(savepoint.mark, savepoint.before);
     }
 
     /// A row the keyspace keeps for itself.
@@ -366,6 +382,7 @@ impl<'s> Txn<'s> {
 
     /// Writes a row of the keyspace's own.
     pub fn put_system(&mut self, name: &[u8], value: &[u8]) {
+        self.charge_row(hash(name), name.len() + value.len());
         self.put_row(Column::System, Row::of(RowKey::keyspace(name).bytes(), value));
     }
 
@@ -376,7 +393,7 @@ impl<'s> Txn<'s> {
 
     /// Looks a key up to change it. If it has expired, it is removed first.
     pub(crate) fn find(&mut self, db: u32, key: &[u8]) -> Result<Found> {
-        self.steps.spend(steps::KEY)?;
+        self.steps.spend_on_key(key)?;
         let space = self.state.root.space_or_new(db)?.id;
         let meta = RowKey::meta(space, key);
         if is_foreign(&self.state.root, meta.bytes()) {
@@ -411,6 +428,7 @@ impl<'s> Txn<'s> {
         }
         match self.published.dirty(column, hash, key) {
             Some(row) => Ok(row.clone().present()),
+            None if self.reads.get().is_some() => self.view().clean(column, hash, key),
             None => self.core.clean(column, hash, key, &self.steps),
         }
     }
@@ -428,9 +446,12 @@ impl<'s> Txn<'s> {
         scratch.clear();
         scratch.extend_from_slice(meta);
         entry.encode(scratch);
+        let start = scratch.len();
         value(scratch);
+        let stored = scratch.len() - start;
         let row = Row::new(scratch, meta.len());
         scratch.shrink_to(SCRATCH_BYTES_MAX);
+        self.charge_key(found, Some(&entry.header), stored);
         self.overlay.put(Column::Meta, found.hash, row);
     }
 
@@ -452,6 +473,7 @@ impl<'s> Txn<'s> {
         let is_there = found.old.is_some();
         if is_there {
             self.account(found, None);
+            self.charge_key(found, None, 0);
             self.overlay.put(Column::Meta, found.hash, Row::absent(found.meta.bytes()));
             found.old = None;
         }
@@ -476,19 +498,7 @@ impl<'s> Txn<'s> {
         let space = self.space_mut(found.space);
         old.into_iter().for_each(|old| space.subtract(&old.header));
         new.into_iter().for_each(|new| space.add(&new.header));
-        let next = |entry: Option<&Entry>| entry.and_then(|entry| entry.header.next_deadline());
-        let (before, after) = (next(old), next(new));
-        if before != after {
-            let meta = found.meta.bytes();
-            if let Some(before) = before {
-                let key = RowKey::expiry(before, meta);
-                self.put_row(Column::System, Row::absent(key.bytes()));
-            }
-            if let Some(after) = after {
-                let key = RowKey::expiry(after, meta);
-                self.put_row(Column::System, Row::of(key.bytes(), b""));
-            }
-        }
+        self.update_expiry(found.meta.bytes(), was, is);
     }
 
     fn space_mut(&mut self, id: u32) -> &mut Space {
@@ -498,7 +508,11 @@ impl<'s> Txn<'s> {
 
     /// Writes a row that no header depends on.
     pub(crate) fn put_row(&mut self, column: Column, row: Row) {
-        self.overlay.put(column, hash(row.key()), row);
+        let hash = hash(row.key());
+        if column == Column::Pages {
+            self.charge_row(hash, row.value().len());
+        }
+        self.overlay.put(column, hash, row);
     }
 }
 

@@ -12,7 +12,7 @@
 use std::any::Any;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::ops::ControlFlow;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use parking_lot::RwLockReadGuard;
@@ -26,14 +26,16 @@ use crate::error::Result;
 use crate::header::{Entry, Header, Kind};
 use crate::layout::{Home, RowKey, end_of};
 use crate::limits::Limits;
-use crate::ordered::Ordered;
+use crate::ordered::{Ordered, check_status};
 use crate::overlay::Overlay;
+use crate::read_state::{LazyReadState, ReadState};
 use crate::rocks::Rocks;
 use crate::root::{Root, Space};
 use crate::row::{Column, Row, hash};
 use crate::share::is_foreign;
 use crate::snapshot::Snapshot;
-use crate::steps::{self, RowId, Steps};
+use crate::steps::{RowId, Steps};
+use crate::stored_keys::{Origin, StoredKeys};
 use crate::txn::Txn;
 
 /// An odd number, so that no two counts give the same when it is multiplied by them.
@@ -46,6 +48,7 @@ pub struct View<'a> {
     source: Source<'a>,
     /// Kept open for the rows that are gone through.
     rocks: OnceCell<Arc<Rocks>>,
+    reads: LazyReadState,
     db: Cell<u32>,
     space: Cell<Option<u32>>,
     clock: Millis,
@@ -117,6 +120,7 @@ impl<'a> View<'a> {
             counts_uses: Cell::new(matches!(source, Source::Txn(_))),
             source,
             rocks: OnceCell::new(),
+            reads: OnceCell::new(),
             db: Cell::new(db),
             space: Cell::default(),
             clock,
@@ -128,6 +132,7 @@ impl<'a> View<'a> {
             author: 0,
             caller: None,
         };
+        view.steps.set_level(view.level());
         view.select(db);
         view
     }
@@ -293,11 +298,11 @@ impl<'a> View<'a> {
         self.layers().1.applied.clone()
     }
 
-    /// Fetches what is going to be looked up, if this is a view of a transaction: see [`Txn::read_ahead`].
-    /// Who reads from another one holds nobody up.
+    /// Fetches what is going to be looked up: see [`Txn::read_ahead`]. Other views fetch only the rows of keys.
     pub fn read_ahead<'r>(&self, count: usize, lookups: impl Iterator<Item = Lookup<'r>>) {
-        if let Source::Txn(txn) = &self.source {
-            txn.read_ahead(count, lookups);
+        match &self.source {
+            Source::Txn(txn) => txn.read_ahead(count, lookups),
+            _ => self.expect_keys(lookups.map(|it| (it.db, it.key))),
         }
     }
 
@@ -348,7 +353,7 @@ impl<'a> View<'a> {
     }
 
     fn find(&self, key: &[u8], is_use: bool) -> Result<Option<(Row, Entry)>> {
-        self.steps().spend(steps::KEY)?;
+        self.steps().spend_on_key(key)?;
         let meta = RowKey::meta(self.space().unwrap_or_default(), key);
         if is_foreign(self.root(), meta.bytes()) {
             self.steps().note_foreign();
@@ -394,12 +399,65 @@ impl<'a> View<'a> {
     fn row_by_hash(&self, column: Column, hash: u64, key: &[u8]) -> Result<Option<Row>> {
         match self.dirty(column, hash, key) {
             Some(row) => Ok(row.present()),
-            None => match &self.source {
-                Source::Snapshot(snapshot) => snapshot.row(column, key),
-                _ if self.layers().1.lacks(column, hash) => Ok(None),
-                _ => self.core.clean(column, hash, key, self.steps()),
-            },
+            None if self.layers().1.lacks(column, hash) => Ok(None),
+            None => self.clean(column, hash, key),
         }
+    }
+
+    /// A row that is not dirty.
+    #[inline]
+    pub(crate) fn clean(&self, column: Column, hash: u64, key: &[u8]) -> Result<Option<Row>> {
+        if let Some(reads) = self.reads().get().filter(|_| column == Column::Meta)
+            && let Some(row) = reads.batches.borrow_mut().get(hash, key, |it| self.read_batch(it))
+        {
+            return Ok(row.present());
+        }
+        match &self.source {
+            Source::Snapshot(snapshot) => snapshot.row(column, key),
+            _ => self.core.clean(column, hash, key, self.steps()),
+        }
+    }
+
+    #[cold]
+    fn read_batch(&self, keys: &[&[u8]]) -> Vec<OnceLock<Row>> {
+        let (core, published, column) = (self.core, self.layers().1, Column::Meta);
+        if let Source::Snapshot(snapshot) = &self.source {
+            return core.read_batch(keys, true, |key| snapshot.row(column, key));
+        }
+        core.read_batch(keys, false, |key| match hash(key) {
+            // Lookups of these keys never reach the batch, and their stored rows must stay out of the cache.
+            hash if published.lacks(column, hash)
+                || published.dirty(column, hash, key).is_some() =>
+            {
+                Ok(None)
+            }
+            hash => core.clean(column, hash, key, &Steps::default()),
+        })
+    }
+
+    fn reads(&self) -> &LazyReadState {
+        if let Source::Txn(txn) = &self.source { &txn.reads } else { &self.reads }
+    }
+
+    /// The state that all views of a transaction share, or this view's own.
+    pub(crate) fn read_state(&self) -> &ReadState {
+        self.reads().get_or_init(Box::default)
+    }
+
+    /// A new iterator over the stored keys of a space, in the slots before `end`.
+    pub(crate) fn stored_keys(&self, space: u32, end: u16) -> Result<StoredKeys> {
+        let open = || match self.core.rocks.if_open() {
+            _ if !self.steps().spares_files() => self.core.rocks.readable().map(Origin::Latest),
+            Some(rocks) => Ok(Origin::Memory(rocks)),
+            None => self.steps().leave(Column::Meta, RowKey::slot(0, space).bytes()),
+        };
+        let (rows, epoch) = match &self.source {
+            Source::Snapshot(it) => {
+                (Origin::Snapshot(Arc::clone(&it.rocks)).open(end), Arc::clone(&it.epoch))
+            }
+            _ => self.core.vacancies.observe(|| Ok(open()?.open(end)))?,
+        };
+        Ok(StoredKeys::new(rows, &epoch, space, end))
     }
 
     /// The row under a key that is not worth a place in the cache.
@@ -419,7 +477,7 @@ impl<'a> View<'a> {
         changed.or_else(|| published.dirty(column, hash, key)).cloned()
     }
 
-    /// The rows of a column in order.
+    /// The rows of a column other than `meta`, in order.
     pub(crate) fn ordered(
         &self,
         column: Column,
@@ -435,6 +493,7 @@ impl<'a> View<'a> {
             },
             _ => keep(self.core.rocks.readable()?).rows(column, from, until),
         };
+        check_status(&stored, self.steps())?;
         Ordered::new(self.layers(), stored, self.steps(), column, (from, until))
     }
 
@@ -467,7 +526,12 @@ impl<'a> View<'a> {
 
 impl Pages for View<'_> {
     fn page(&self, home: &Home, id: u64) -> Result<Row> {
-        whole_page(self.row(Column::Pages, &home.row(id))?, self.steps(), home, id)
+        let read = || self.row(Column::Pages, &home.row(id));
+        let row = match &self.source {
+            Source::Snapshot(_) => self.read_state().pages.borrow_mut().get(home, id, read)?,
+            _ => read()?,
+        };
+        whole_page(row, self.steps(), home, id)
     }
 
     fn hash_seed(&self) -> u64 {

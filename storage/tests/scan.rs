@@ -169,6 +169,7 @@ struct Test {
     model: Model,
     names: Vec<Bytes>,
     index: u64,
+    level: u32,
 }
 
 fn open(dir: &Path) -> Arc<Store> {
@@ -177,11 +178,11 @@ fn open(dir: &Path) -> Arc<Store> {
 }
 
 impl Test {
-    fn new() -> Self {
+    fn new(level: u32) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let (store, replica) = (open(&dir.path().join("0")), open(&dir.path().join("replica")));
         let model = Model { now: 1000, ..Model::default() };
-        let mut test = Self { dir, store, replica, model, names: keys(), index: 0 };
+        let mut test = Self { dir, store, replica, model, names: keys(), index: 0, level };
         let every = (0..test.names.len()).map(|key| Op::Set(key, None));
         test.commit(0, &every.collect::<Vec<_>>());
         test
@@ -208,7 +209,12 @@ impl Test {
         let (store, replica) = (Arc::clone(&self.store), Arc::clone(&self.replica));
         let mut txns = [store.begin(), replica.begin()];
         txns.iter_mut().for_each(|txn| txn.set_entry(self.index, self.model.now, 7));
+        for txn in &mut txns {
+            txn.set_level(self.level);
+            txn.steps().grant(1 << 50);
+        }
         self.apply_all(&mut txns, ops);
+        assert_eq!(txns[0].steps().budget(), txns[1].steps().budget(), "charges differ");
         let [txn, other] = txns;
         let applied = Bytes::from(self.index.to_string());
         store.commit(txn, applied.clone()).expect("commits");
@@ -308,8 +314,11 @@ proptest! {
     #![proptest_config(config())]
 
     #[test]
-    fn an_iteration_returns_every_key_that_stays(steps in prop::collection::vec(step(), 1..120)) {
-        let mut test = Test::new();
+    fn an_iteration_returns_every_key_that_stays(
+        steps in prop::collection::vec(step(), 1..120),
+        level in 4..=5_u32,
+    ) {
+        let mut test = Test::new(level);
         for (number, step) in steps.iter().enumerate() {
             test.step(number, step);
         }

@@ -12,6 +12,14 @@ use crate::{Args, Parse, Read, Result, Sample};
 
 /// What a key costs beside its bytes where the reply is held, as that of a shard is.
 const HELD_KEY_STEPS: u64 = 200;
+/// The memory of a key in a buffered reply, in addition to its name.
+const HELD_KEY_BYTES: u64 = 64;
+
+/// A key for a buffered reply. If it exceeds the memory limit, the walk fails at its next step.
+fn held(steps: &Steps, key: &[u8]) -> Reply {
+    let _ = steps.reserve(HELD_KEY_BYTES + key.len() as u64);
+    Reply::Bulk(Bytes::copy_from_slice(key))
+}
 
 /// KEYS pattern
 pub(super) struct Keys {
@@ -29,7 +37,7 @@ impl Read for Keys {
         let (mut keys, mut steps) = (Vec::new(), 0);
         let steps_max = view.steps().read_budget().unwrap_or(u64::MAX);
         self.for_each(view, |key| {
-            keys.push(Reply::Bulk(Bytes::copy_from_slice(key)));
+            keys.push(held(view.steps(), key));
             steps += HELD_KEY_STEPS + key.len() as u64;
             if steps > steps_max { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
@@ -95,7 +103,7 @@ impl Scan {
         let mut keys = Vec::new();
         let next = view.scan_in(slots, self.cursor, self.count, |key, header| {
             if self.takes(view.steps(), key, header) {
-                keys.push(Reply::Bulk(Bytes::copy_from_slice(key)));
+                keys.push(held(view.steps(), key));
             }
         })?;
         Ok(Reply::Array(vec![Reply::bulk(next.to_string()), Reply::Array(keys)]))

@@ -77,9 +77,19 @@ impl Page {
         storage::slots_between(&self.low, self.high.as_deref().unwrap_or_default())
     }
 
+    /// The upper end of the range, if it has one.
+    pub fn high(&self) -> Option<Bytes> {
+        self.high.clone()
+    }
+
+    /// Whether a name is before the range.
+    pub fn starts_after(&self, name: &[u8]) -> bool {
+        name < &self.low[..]
+    }
+
     /// Where a walk over keys goes on from one that is outside of the range.
     pub fn skip(&self, name: &[u8]) -> Option<Walk> {
-        if name < &self.low[..] {
+        if self.starts_after(name) {
             return Some(Walk::SkipTo(self.low.clone()));
         }
         let is_beyond = self.high.as_deref().is_some_and(|high| name > high);
@@ -91,8 +101,11 @@ impl Page {
         let is_wanted = self.skip(name).is_none()
             && self.pattern.as_ref().is_none_or(|pattern| matches(steps, pattern, name));
         if is_wanted && steps.spend(KEPT_STEPS).is_ok() {
+            let len = self.names.len();
             self.names.insert(Bytes::copy_from_slice(name));
             self.narrow();
+            // The walk notices an exceeded limit.
+            let _ = steps.reserve(((self.names.len() - len) * name.len()) as u64);
         }
     }
 

@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use resp::{Reply, ReplyError};
-use storage::{Kind, View, Walk};
+use storage::{Kind, View, Walk, slot_of};
 
 use super::page::Page;
 use crate::errors::refuse;
@@ -28,12 +28,35 @@ impl<const DESCENDING: bool> Parse for KeyRange<DESCENDING> {
 impl<const DESCENDING: bool> Read for KeyRange<DESCENDING> {
     fn read(&self, view: &View<'_>) -> Result<Reply> {
         let mut page = self.page.clone();
+        // A descending page is at the end of a crowded slot, so such slots are read backwards instead.
+        let reverses = DESCENDING && !view.uses_released_scans();
+        let (mut crowded, mut slot, mut keys) = (Vec::new(), 0, 0);
         view.for_each_key_in(page.slots(), |key, header| {
+            if reverses {
+                let previous = std::mem::replace(&mut slot, slot_of(key));
+                keys = if slot == previous { keys + 1 } else { 1 };
+                if keys > view.crowded_slot_keys() {
+                    crowded.push(slot);
+                    return Walk::NextSlot(Bytes::new());
+                }
+            }
             if header.kind == self.kind {
                 page.offer(view.steps(), key);
             }
             page.skip(key).unwrap_or(Walk::Next)
         })?;
+        for slot in crowded {
+            view.for_each_key_descending(slot, page.high().as_deref(), |key, header| {
+                if header.kind == self.kind {
+                    page.offer(view.steps(), key);
+                }
+                if page.starts_after(key) {
+                    ControlFlow::Break(())
+                } else {
+                    ControlFlow::Continue(())
+                }
+            })?;
+        }
         page.reply(|key| if self.with_values { view.string(key) } else { Ok(None) })
     }
 }
