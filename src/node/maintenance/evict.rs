@@ -1,36 +1,43 @@
 //! Eviction, for caches: while there are more keys than `storage.evict_above_keys`, the leader looks at a
 //! sample and proposes to delete those that its policy values least. [`super::reclaim`] asks for the same.
 //!
-//! Keys lie by slot, which has nothing to do with their use, so the next ones of a scan are a fair sample,
-//! unless thousands have the same hash tag.
+//! Keys lie by slot, which has nothing to do with their use, so the next ones of a scan are a fair sample.
+//! Keys with the same hash tag are ordered by name, which may reflect their age, so random keys are added to them.
 //!
 //! Invariants
 //! * Replicas only apply deletions: what the leader knows of the use of keys is in no log.
 //! * No write waits for room: the limit is passed until eviction has caught up.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use raft::ShardId;
 use resp::Reply;
-use storage::{Header, SLOTS, Store, Usage, View, slot_of_cursor};
+use storage::{Header, SLOTS, Store, Usage, View, slot_of, slot_of_cursor};
+use tokio::sync::{Mutex, Semaphore};
 
 use talus_base::config::Config;
 use talus_base::config::value::EvictionPolicy as Policy;
+use talus_server::shards::Jobs;
 use talus_server::shards::survey::Seen;
 use talus_server::{Replica, Server, Shards};
 
 /// So many keys are looked at in a round.
 const SAMPLE_KEYS: u64 = 4000;
-/// One in so many of them is evicted at most, as by Redis's default of `maxmemory-samples`.
+/// The number of consecutive keys that are taken from a random position.
+const RUN_KEYS: usize = 64;
+/// One in so many sampled keys is evicted at most, as by Redis's default of `maxmemory-samples`.
 const CHOICE: usize = 5;
 /// A request ends when its keys have so many bytes: that fits any log entry.
 const NAME_BYTES_MAX: usize = 512 << 10;
 /// No key is evicted by older counts of the other shards.
 const SIZES_AGE_MAX: Duration = Duration::from_secs(2);
+
+/// Bounds the threads and the memory that the samples of many shards use.
+static ROUNDS: Semaphore = Semaphore::const_new(4);
 
 /// Where the scan of each database goes on, by the first slot of its shard.
 pub(crate) type Cursors = BTreeMap<(u16, u32), u64>;
@@ -42,9 +49,18 @@ struct Candidate {
     usage: Usage,
 }
 
+impl Candidate {
+    fn new(view: &View<'_>, key: &[u8], header: &Header) -> Self {
+        let usage = view.usage(key);
+        Self { db: view.db(), key: Bytes::copy_from_slice(key), header: *header, usage }
+    }
+}
+
 /// Evicts for as long as the node runs.
 pub(crate) async fn run(server: Arc<Server>) {
-    let (mut cursors, mut sizes) = (Cursors::new(), None::<Sizes>);
+    let mut cursors = BTreeMap::<ShardId, Arc<Mutex<Cursors>>>::new();
+    // A long write in one shard must not stop eviction in the others.
+    let (mut evicting, mut sizes) = (Jobs::default(), None::<Arc<Sizes>>);
     loop {
         tokio::time::sleep(server.config.config().storage.sweep_interval_ms.duration()).await;
         if server.config.now().storage.evict_above_keys == 0 {
@@ -59,12 +75,16 @@ pub(crate) async fn run(server: Arc<Server>) {
             sizes.take_if(|it| it.taken.elapsed() > SIZES_AGE_MAX / 2);
             let sizes = match &sizes {
                 Some(sizes) => sizes,
-                None => sizes.insert(Sizes::of(&shards).await),
+                None => sizes.insert(Arc::new(Sizes::of(&shards).await)),
             };
-            let (shard, limit) =
-                (replica.consensus.shard(), |it: &Config| it.storage.evict_above_keys);
-            evict_down_to(&server, replica, &mut cursors, |it| sizes.keys_max(shard, limit(it)))
-                .await;
+            let shard = replica.consensus.shard();
+            let cursors = Arc::clone(cursors.entry(shard).or_default());
+            let (server, replica, sizes) =
+                (Arc::clone(&server), Arc::clone(replica), Arc::clone(sizes));
+            evicting.start(shard, async move {
+                let keys_max = |it: &Config| sizes.keys_max(shard, it.storage.evict_above_keys);
+                evict_down_to(&server, &replica, &mut *cursors.lock().await, keys_max).await;
+            });
         }
     }
 }
@@ -141,6 +161,7 @@ async fn round(
     cursors: &mut Cursors,
     keys_max: u64,
 ) -> Option<u64> {
+    let _permit = ROUNDS.acquire().await.ok()?;
     let policy = server.config.now().storage.eviction_policy;
     let is_on =
         policy != Policy::Never && !server.pause.holds(true) && replica.current.load().is_settled();
@@ -149,7 +170,8 @@ async fn round(
     }
     let (store, now, from) =
         (replica.current.load_full(), replica.packer.now_ms(), cursors.clone());
-    let sampled = tokio::task::spawn_blocking(move || sample(&store, now, from)).await.ok()?;
+    let sampled =
+        tokio::task::spawn_blocking(move || sample(&store, policy, now, from)).await.ok()?;
     let (candidates, next) = sampled.unwrap_or_else(|fault| talus_base::fault::fatal(&fault));
     *cursors = next;
     // A new leader may not have applied yet what the one before has evicted.
@@ -164,6 +186,7 @@ async fn round(
 /// The next keys of all databases, of each by its share.
 fn sample(
     store: &Store,
+    policy: Policy,
     now: u64,
     mut cursors: Cursors,
 ) -> storage::Result<(Vec<Candidate>, Cursors)> {
@@ -175,13 +198,36 @@ fn sample(
     let mut found = Vec::new();
     for view in views() {
         let share = (SAMPLE_KEYS.min(all) * view.key_count()).div_ceil(all);
-        found.extend(next_keys(
-            &view,
-            cursors.entry((view.slots().start, view.db())).or_default(),
-            share as usize,
-        )?);
+        let cursor = cursors.entry((view.slots().start, view.db())).or_default();
+        let mut keys = next_keys(&view, cursor, share as usize)?;
+        if !matches!(policy, Policy::AllRandom | Policy::VolatileRandom) {
+            widen(&view, &mut keys)?;
+        }
+        found.extend(keys);
     }
     Ok((found, cursors))
+}
+
+/// Adds as many keys from random positions to a sample that one hash tag dominates.
+fn widen(view: &View<'_>, sample: &mut Vec<Candidate>) -> storage::Result<()> {
+    let slots: Vec<_> = sample.iter().map(|it| slot_of(&it.key)).collect();
+    let crowded = view.crowded_slot_keys().max(sample.len() / 4);
+    let Some(keys) = slots.chunk_by(u16::eq).find(|keys| keys.len() > crowded) else {
+        return Ok(());
+    };
+    let mut seen: HashSet<_> = sample.iter().map(|it| it.key.clone()).collect();
+    let others = (view.key_count() as usize).saturating_sub(sample.len());
+    for run in 0..sample.len().min(others) / RUN_KEYS {
+        // Half of the runs come from that slot, and half from any.
+        let slot = (run % 2 == 0).then_some(keys[0]);
+        view.sample_keys(slot, rand::random(), RUN_KEYS, |key, header| {
+            let candidate = Candidate::new(view, key, header);
+            if seen.insert(candidate.key.clone()) {
+                sample.push(candidate);
+            }
+        })?;
+    }
+    Ok(())
 }
 
 /// After the last keys come the first: a sample of the last few alone would leave no choice.
@@ -190,8 +236,7 @@ fn next_keys(view: &View<'_>, cursor: &mut u64, count: usize) -> storage::Result
     loop {
         let from = *cursor;
         *cursor = view.scan(from, count - found.len(), |key, header| {
-            let (key, usage) = (Bytes::copy_from_slice(key), view.usage(key));
-            found.push(Candidate { db: view.db(), key, header: *header, usage });
+            found.push(Candidate::new(view, key, header));
         })?;
         if slot_of_cursor(*cursor) >= view.slots().end {
             *cursor = 0;
