@@ -211,6 +211,7 @@ fn probes() {
         node::ProbeReply { lacks_snapshot: true, ..Default::default() },
     );
     check("node.ProbeReply-slow", node::ProbeReply { is_log_slow: true, ..Default::default() });
+    check("node.ProbeReply-busy", node::ProbeReply { busy: vec![0, 8193], ..Default::default() });
     check("node.ProbeReply-drained", node::ProbeReply { is_drained: true, ..Default::default() });
 }
 

@@ -219,9 +219,8 @@ impl<S: StateMachine> Consensus<S> {
         let snapshots = Arc::new(open_snapshots(dir).await.map_err(io)?);
         resume::close_gap(&mut log, &mut machine, &snapshots).await.map_err(io)?;
         let promised = if is_system { None } else { promise_snapshot(&mut machine).map_err(io)? };
-        let (applied, watermark) = watch::channel(0);
-        let (tasks, flushed, reader) =
-            (Tasks::default(), log.flushed(), log.get_log_reader().await);
+        let ((applied, watermark), tasks) = (watch::channel(0), Tasks::default());
+        let (flushed, reader) = (log.flushed(), log.get_log_reader().await);
         let applier = Applier {
             machine,
             log: Arc::clone(&flushed),
@@ -229,6 +228,7 @@ impl<S: StateMachine> Consensus<S> {
             on_stage: Arc::clone(&on_stage),
             took: Duration::ZERO,
             tasks: tasks.clone(),
+            progress: (sender.probes.progress.clone(), shard),
         };
         let fault = Arc::clone(&on_fault);
         let (worker, ended) = Worker::start(applier, options.apply_chunks_max, fault);

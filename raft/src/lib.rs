@@ -39,6 +39,7 @@ mod options;
 mod peers;
 mod pool;
 mod probe;
+mod progress;
 mod read;
 mod recency;
 mod record;
@@ -67,6 +68,8 @@ pub use mutant::Mutant;
 pub use options::{COMMAND_BYTES_MAX, FOUNDER_MAX, Options, VOTERS_MAX};
 pub use peers::{BadAddress, Dial, PeerOptions, Peers, Purpose, Wire, server};
 pub use probe::{Clock, Room};
+#[doc(hidden)]
+pub use progress::{Deadline, Progress, Wait};
 pub use read::ReadError;
 pub use recency::applied_index;
 pub use record::{child_record, detached_record, founding_record};

@@ -14,7 +14,7 @@ use openraft::{LinearizerOption, Raft};
 use proto::node::v1 as wire;
 use proto::node::v1::read_index_reply::Outcome;
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::adapter::Adapter;
 use crate::machine::StateMachine;
@@ -22,6 +22,7 @@ use crate::mutant::Mutant;
 use crate::network::{Calls, Sender};
 use crate::options::Options;
 use crate::peers::{Peers, Purpose};
+use crate::progress::{Deadline, Wait};
 use crate::recency::Moment;
 use crate::types::{Node, NodeId, Types};
 
@@ -250,7 +251,7 @@ impl<S: StateMachine> Rounds<S> {
 
     /// Answers everybody, local reads once the index is applied here.
     fn release(&self, waiting: Vec<Ask>, Found { index, has_led }: Found, begun: Moment) {
-        let mut behind = Vec::new();
+        let (mut behind, mut latest) = (Vec::new(), None);
         let applied = *self.applied.borrow();
         if applied >= index {
             self.sender.recency.confirm(begun, has_led);
@@ -263,13 +264,19 @@ impl<S: StateMachine> Rounds<S> {
                 Ask::Local(reply, _) if applied >= index => {
                     let _ = reply.send(Ok(applied));
                 }
-                Ask::Local(reply, deadline) => behind.push((reply, deadline)),
+                Ask::Local(reply, deadline) => {
+                    behind.push(reply);
+                    latest = latest.max(Some(deadline));
+                }
             }
         }
-        if !behind.is_empty() {
+        if let Some(latest) = latest {
+            let (wait, timeout) = (Wait::Read(self.sender.shard), self.options.read_timeout);
+            let deadline =
+                self.sender.probes.progress.deadline(wait, timeout).since(latest - timeout);
             let recency = Arc::clone(&self.sender.recency);
             let confirm = move || recency.confirm(begun, has_led);
-            tokio::spawn(catch_up(self.applied.clone(), index, confirm, behind));
+            tokio::spawn(catch_up(self.applied.clone(), index, confirm, behind, deadline));
         }
     }
 }
@@ -279,11 +286,11 @@ async fn catch_up(
     applied: watch::Receiver<u64>,
     index: u64,
     confirm: impl FnOnce(),
-    waiting: Vec<(oneshot::Sender<Result<u64, ReadError>>, Instant)>,
+    waiting: Vec<oneshot::Sender<Result<u64, ReadError>>>,
+    deadline: Deadline,
 ) {
-    let Some(deadline) = waiting.iter().map(|(_, deadline)| *deadline).max() else { return };
     let answer = reach(applied, index, deadline).await.inspect(|_| confirm());
-    for (reply, _) in waiting {
+    for reply in waiting {
         let _ = reply.send(answer);
     }
 }
@@ -292,11 +299,11 @@ async fn catch_up(
 pub(crate) async fn reach(
     mut applied: watch::Receiver<u64>,
     index: u64,
-    deadline: Instant,
+    deadline: Deadline,
 ) -> Result<u64, ReadError> {
-    match timeout_at(deadline, applied.wait_for(|applied| *applied >= index)).await {
-        Ok(Ok(applied)) => Ok(*applied),
-        Ok(Err(_)) => Err(ReadError::Stopped),
-        Err(_) => Err(ReadError::Timeout),
+    match deadline.run(applied.wait_for(|applied| *applied >= index)).await {
+        Some(Ok(applied)) => Ok(*applied),
+        Some(Err(_)) => Err(ReadError::Stopped),
+        None => Err(ReadError::Timeout),
     }
 }

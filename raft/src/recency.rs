@@ -22,6 +22,7 @@ use std::time::{Duration, Instant};
 use crate::consensus::Consensus;
 use crate::machine::StateMachine;
 use crate::mutant::Mutant;
+use crate::progress::Wait;
 use crate::read::ReadError;
 use crate::record::Applied;
 
@@ -134,7 +135,8 @@ impl<S: StateMachine> Consensus<S> {
         if self.applied() >= index {
             return Ok(());
         }
-        let deadline = tokio::time::Instant::now() + self.options().read_timeout;
+        let deadline =
+            self.progress().deadline(Wait::Read(self.shard()), self.options().read_timeout);
         Box::pin(crate::read::reach(self.watch_applied(), index, deadline)).await.map(drop)
     }
 }

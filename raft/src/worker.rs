@@ -28,11 +28,12 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::beside;
 use crate::machine::{Checkpointer, Committed, StateMachine};
+use crate::progress::Progress;
 use crate::record::Applied;
 use crate::snapshot::lacks_room;
 use crate::stage::{OnStage, Stage};
 use crate::tasks::Tasks;
-use crate::types::{LogId, StoredMembership, Types};
+use crate::types::{LogId, ShardId, StoredMembership, Types};
 
 /// What has reached the disk of this node's log.
 pub trait Flushed: Send + Sync {
@@ -145,7 +146,12 @@ pub(crate) struct Applier<S> {
     /// How long the last chunk took.
     pub took: Duration,
     pub tasks: Tasks,
+    /// Where it reports progress, and for which shard.
+    pub progress: (Progress, ShardId),
 }
+
+/// A chunk that is applied this long after its commit is part of a backlog, so applying it counts as progress.
+const BACKLOG_AGE: Duration = Duration::from_millis(100);
 
 /// What took longer than this the last time is left to the thread: meanwhile that of consensus, which also serves
 /// clients there, reads what comes next.
@@ -169,8 +175,13 @@ impl<S: StateMachine> Applier<S> {
         let _task = self.tasks.begin("applying log entries");
         loop {
             let began = Instant::now();
-            let replies = self.machine.apply(&chunk.entries, &|count| chunk.record(count))?;
+            let (progress, shard) = &self.progress;
+            let apply = || self.machine.apply(&chunk.entries, &|count| chunk.record(count));
+            let replies = progress.watch(*shard, apply)?;
             self.took = began.elapsed();
+            if began + self.took >= chunk.since + BACKLOG_AGE {
+                progress.note(*shard);
+            }
             assert!(!replies.is_empty(), "the state machine applies at least one entry");
             if replies.len() == chunk.entries.len() {
                 self.tell(chunk, replies);

@@ -7,6 +7,9 @@
 //! * No pause begins during a [bypass](Throttle::bypass), and no pause is requested for more than 100 ms.
 //! * A throttle is off until it is configured, so offline tools and the simulation never pause.
 
+#[doc(hidden)]
+pub mod activity;
+
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 

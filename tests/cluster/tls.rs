@@ -76,6 +76,7 @@ impl Files {
         let session = ClientConnection::new(config, "localhost".try_into().unwrap()).unwrap();
         let stream = TcpStream::connect(node.address()).unwrap();
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_write_timeout(Some(PATIENCE)).unwrap();
         StreamOwned::new(session, stream)
     }
 }
@@ -191,10 +192,14 @@ fn certificates_are_replaced_without_a_restart() {
 fn a_client_of_tls_may_send_much_before_it_reads() {
     let dir = tempfile::tempdir().unwrap();
     let files = Files::init(dir.path().join("tls"), &["a"]);
-    let args = ["--set=tls.auth_clients=no", "--set=server.io_threads=1"];
+    let args = [
+        "--set=tls.auth_clients=no",
+        "--set=server.io_threads=1",
+        "--set=limits.clients_bytes_max=8mb",
+    ];
     let node = files.start(dir.path(), "a", &args);
     let (mut requests, mut expected) = (bytes::BytesMut::new(), bytes::BytesMut::new());
-    for length in [1, 16_384, 70_000, 3_000_000].repeat(4) {
+    for length in [1, 16_384, 70_000, 3_000_000].repeat(20) {
         let value: Vec<u8> = (0..length).map(|at: u32| (at % 251) as u8).collect();
         resp::encode_request(&[b"SET", &b"k"[..], &value], &mut requests);
         resp::encode_request(&["GET", "k"], &mut requests);

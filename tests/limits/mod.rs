@@ -1,6 +1,8 @@
 //! What clients may take of a node: files, memory, time. Whatever they do, it goes on.
 
+mod keys;
 mod long;
+mod pipelines;
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -54,7 +56,7 @@ fn a_low_hard_limit_of_open_files_lowers_the_number_of_clients() {
 
 fn node(args: &[&str]) -> (tempfile::TempDir, Node) {
     let dir = tempfile::tempdir().unwrap();
-    let node = Node::start(dir.path(), args);
+    let node = Node::start(dir.path(), &[&["--set=raft.write_timeout_ms=80000"], args].concat());
     (dir, node)
 }
 
@@ -198,7 +200,11 @@ fn a_large_request_without_room_is_refused_and_small_ones_are_served() {
     let (_dir, node) = node(&["--set", "limits.clients_bytes_max=48mb"]);
     let mut idler = Raw::open(&node);
     idler.send(b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$41943040\r\nbegun");
-    await_clients(&node, "announced", |list| list.lines().count() >= 2);
+    let is_reserved = |list: &str| {
+        let mut sizes = list.split(' ').filter_map(|word| word.strip_prefix("tot-mem="));
+        sizes.any(|size| size.parse::<usize>().unwrap() >= 40 * MB)
+    };
+    await_clients(&node, "announced", is_reserved);
     let mut raw = Raw::open(&node);
     let mut request = b"*3\r\n$3\r\nSET\r\n$1\r\nb\r\n$31457280\r\n".to_vec();
     request.resize(request.len() + 30 * MB, b'x');
@@ -210,6 +216,7 @@ fn a_large_request_without_room_is_refused_and_small_ones_are_served() {
     assert_eq!(raw.line(), "+PONG");
     assert_eq!(node.ask(&["EXISTS", "b"]), Reply::Integer(0));
     drop(idler);
+    await_clients(&node, "gone", |list| !is_reserved(list));
     raw.send(&request);
     assert_eq!((raw.line().as_str(), raw.line().as_str()), ("+OK", "+PONG"));
 }

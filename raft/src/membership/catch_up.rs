@@ -11,12 +11,15 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{MembershipError, Metrics, Result, check_candidate, matched};
 use crate::consensus::{Consensus, Inner};
 use crate::machine::StateMachine;
+use crate::progress::Wait;
 use crate::types::{LogId, NodeId};
 
 /// A learner that applies no faster than the log grows gets its vote after so long: a slow voter is better than none.
 const APPLYING_MAX: Duration = Duration::from_secs(30);
 /// For so many leases a leader may fail to apply what a voter has applied.
 const STUCK_LEASES_MAX: u32 = 3;
+/// A long apply reports progress at least this often, however short the lease is.
+const SAMPLED_WITHIN: Duration = Duration::from_secs(2);
 
 impl<S: StateMachine> Consensus<S> {
     /// Whether a member takes more than a heartbeat to apply what this one has applied now.
@@ -25,12 +28,13 @@ impl<S: StateMachine> Consensus<S> {
     }
 
     /// Hands over if this leader gets no further than `applied`, although its successor has: its store may be waiting for room,
-    /// or for a disk. An entry that is slow everywhere is no reason.
+    /// or for a disk. A leader that is slower than its successor but makes progress keeps leading.
     pub(crate) async fn hand_over_if_stuck(&self, applied: u64) {
         let (Some(to), mut watched) = (self.successor(), self.watch_applied()) else { return };
-        let limit = STUCK_LEASES_MAX * self.options().lease();
+        let limit = (STUCK_LEASES_MAX * self.options().lease()).max(SAMPLED_WITHIN);
         if self.0.ask(to).await.is_some_and(|it| it.applied > Some(applied))
             && timeout(limit, watched.wait_for(|it| *it > applied)).await.is_err()
+            && !self.progress().has_advanced(Wait::Apply(self.shard()), limit)
             && self.transfer_leader(Some(to)).await.is_ok()
         {
             let first = self.shard().first_slot();

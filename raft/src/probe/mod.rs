@@ -32,6 +32,7 @@ use crate::greeting::greet;
 use crate::machine::StateMachine;
 use crate::network::Sender;
 use crate::peers::{Peers, Purpose};
+use crate::progress::Progress;
 use crate::types::{Node, NodeId, ShardId, node_of};
 use addresses::Addresses;
 use clocks::Clocks;
@@ -48,6 +49,7 @@ const PATIENCE: Duration = Duration::from_secs(3);
 /// What this node tells, and what it was told.
 pub(crate) struct Probes {
     pub addresses: Addresses,
+    pub progress: Progress,
     clocks: Clocks,
     disk: Mutex<room::Disk>,
     is_withdrawn: watch::Sender<bool>,
@@ -115,6 +117,7 @@ impl Probes {
     pub fn new(own: Node, clock: Clock) -> Self {
         Self {
             addresses: Addresses::new(own),
+            progress: Progress::default(),
             clocks: Clocks::new(clock),
             disk: Mutex::default(),
             is_withdrawn: watch::Sender::new(false),
@@ -193,6 +196,7 @@ pub(crate) async fn probe(
     }
     let id = node_of(id);
     probes.led_by.lock().insert(id, reply.leads.clone());
+    reply.busy.iter().for_each(|shard| probes.progress.note_leader(ShardId(*shard)));
     probes.note(id, sample);
     probes.addresses.learn(node_of(sender.node), id, address, &reply);
     Ok(reply)
@@ -213,6 +217,9 @@ pub(crate) async fn run<S: StateMachine>(inner: Weak<Inner<S>>) {
         let Sender { probes, node, .. } = inner.sender();
         let status = inner.status.borrow().clone();
         inner.withdraw_while_stalled(&status);
+        probes.progress.sample();
+        let busy = Consensus(Arc::clone(&inner)).busy_leaderships();
+        busy.into_iter().for_each(|shard| probes.progress.note_leader(shard));
         let hears_a_voter = status.voters.iter().any(|id| probes.is_present(*id));
         probes.rounds_unasked.fetch_add(hears_a_voter.into(), Ordering::Relaxed);
         let votes = |id: &NodeId| status.voters.contains(id);
@@ -238,6 +245,10 @@ pub(crate) async fn run<S: StateMachine>(inner: Weak<Inner<S>>) {
             tokio::spawn(timeout(PATIENCE, asked));
         }
         drop(inner);
+        sleep(PERIOD).await;
+    }
+    // A shutdown waits for the entries that are still being applied.
+    while inner.upgrade().map(|it| it.sender().probes.progress.sample()).is_some() {
         sleep(PERIOD).await;
     }
 }
@@ -334,6 +345,8 @@ impl<S: StateMachine> Consensus<S> {
         probes.addresses.hint(route.source, rpc);
         let recent =
             probes.addresses.all().into_iter().filter(|(id, _)| probes.recent(*id).is_some());
+        // Outside the literal, which would hold the lock while `busy_leaderships` needs it.
+        let leads = probes.leads.lock().iter().map(|shard| shard.0).collect();
         Ok(wire::ProbeReply {
             start: speakers.starts().last(),
             info: Some(probes.addresses.own.clone().into()),
@@ -345,11 +358,12 @@ impl<S: StateMachine> Consensus<S> {
                 .collect(),
             matched: self.status().matched_by_others(),
             priority: Some(self.priority_of(self.node())),
-            leads: probes.leads.lock().iter().map(|shard| shard.0).collect(),
+            leads,
             applied: Some(self.applied()),
             lacks_snapshot: self.0.snapshots.current().is_none(),
             is_log_slow: self.0.is_log_slow(),
             is_drained: self.is_drained(self.node()),
+            busy: self.busy_leaderships().iter().map(|shard| shard.0).collect(),
         })
     }
 

@@ -46,3 +46,15 @@ async fn a_leader_that_applies_nothing_hands_over() {
     assert_eq!(nodes[leader(&nodes).await].write("second").await, Ok(Some(2)));
     eventually("it to want no lead", || stuck.consensus.is_unfit()).await;
 }
+
+#[tokio::test]
+async fn a_leader_that_applies_more_slowly_than_its_followers_is_not_stalled() {
+    let mut nodes = three(Options::default()).await;
+    let slow = nodes.remove(leader(&nodes).await);
+    slow.list.lock().apply_computes = true;
+    drop(slow.consensus.write("first".into()));
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    let is_unfit = slow.consensus.is_unfit();
+    slow.list.lock().apply_computes = false;
+    assert!(!is_unfit);
+}

@@ -89,7 +89,9 @@ impl Parts {
             .map_err(|error| Failure::new(format!("cannot start threads: {error}")))?;
         let peers = tls.peers(runtime.handle().clone());
         let threads = Threads::new(Handle::current(), runtime.handle().clone());
+        let open_files_max = live.config().storage.open_files_max as usize;
         let shared = Shared::new(live.data_bytes() as usize)
+            .with_open_files(open_files_max, live.config().files_for_stores())
             .with_usage_of(live.config().storage.usage_keys as usize, steady_clock_ms());
         Ok(Self {
             pause: Arc::default(),
@@ -236,6 +238,7 @@ impl Parts {
         })
         .await
         .map_err(|error| error.to_string())?;
+        consensus.progress().set_limits(wait_limits(self.live.clone()));
         self.found(&life, &consensus).await?;
         tokio::spawn(hold_until_joined(expecting, consensus.watch()));
         self.service.register(consensus.clone());
@@ -302,7 +305,7 @@ impl Parts {
     }
 
     fn packers(&self) -> Packers {
-        Packers::new(&self.live.config(), Arc::clone(&self.telemetry), self.threads.clone())
+        Packers::new(self.live.clone(), Arc::clone(&self.telemetry), self.threads.clone())
     }
 
     /// Node 1 of a fresh cluster is its first voter.
@@ -436,10 +439,21 @@ impl Parts {
             host.stop_with_node().await;
         }
         self.service.unregister(ShardId::SYSTEM);
-        if tokio::time::timeout(CLOSE_MAX, replica.consensus.shutdown()).await.is_err() {
+        if replica.consensus.await_apply(CLOSE_MAX, replica.consensus.shutdown()).await.is_none() {
             tracing::warn!("Raft did not stop in time; closing the log anyway");
         }
         replica.wal.close();
+    }
+}
+
+/// The time to which progress may extend a wait. A timeout that the operator has set is never extended.
+fn wait_limits(live: Live) -> impl Fn(raft::Wait) -> Duration {
+    let is_write_fixed = live.is_set("raft.write_timeout_ms");
+    let is_read_fixed = live.is_set("raft.read_timeout_ms");
+    move |wait| match wait {
+        raft::Wait::Write(_) | raft::Wait::Memory if is_write_fixed => Duration::ZERO,
+        raft::Wait::Read(_) | raft::Wait::RemoteRead(_) if is_read_fixed => Duration::ZERO,
+        _ => live.now().raft.busy_timeout_ms.duration(),
     }
 }
 

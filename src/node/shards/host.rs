@@ -291,7 +291,7 @@ impl<F: ReplicaFactory> Host<F> {
 
     async fn close(&self, replica: &Replica) {
         self.service.unregister(replica.consensus.shard());
-        let _ = tokio::time::timeout(CLOSE_MAX, replica.consensus.shutdown()).await;
+        replica.consensus.await_apply(CLOSE_MAX, replica.consensus.shutdown()).await;
     }
 
     async fn delete(self: Arc<Self>, replica: Arc<Replica>, listed: Listed) {

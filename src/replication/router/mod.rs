@@ -16,11 +16,13 @@
 //! * A process has one router for each shard, whether it has a replica of it or not: a new one would count from 1 again.
 //! * Everything that waits has a deadline, and the bytes that wait have a limit.
 
+mod admission;
 mod broadcast;
 mod link;
 mod outbox;
 mod packer;
 mod replies;
+mod request_limits;
 mod rounds;
 mod service;
 
@@ -32,7 +34,7 @@ use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use proto::log::v1::Item;
-use raft::{Consensus, NodeId, ShardId, Status, node_of};
+use raft::{Consensus, NodeId, ShardId, Status, Wait, node_of};
 use resp::ReplyError;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -49,6 +51,8 @@ pub use broadcast::Broadcast;
 pub use outbox::uncertain;
 pub use packer::{Hold, Packer, PackerLimits};
 pub use replies::Awaited;
+#[doc(hidden)]
+pub use request_limits::RequestLimits;
 pub use rounds::Rounds;
 pub use service::{ForwardStream, serve_forward};
 
@@ -65,13 +69,13 @@ const GATHER_MAX: Duration = Duration::from_millis(5);
 /// Limits of the writes that wait on this node.
 #[derive(Debug, Clone, Copy)]
 pub struct RouterLimits {
-    /// Bytes of commands waiting or unanswered, over which new ones are refused with `-BUSY`.
+    /// Bytes of commands waiting or unanswered, at which clients have to wait.
     pub waiting_bytes_max: usize,
     /// Bytes of one batch, unless a single hand-over is larger.
     pub batch_bytes_max: usize,
     /// Unanswered batches.
     pub batches_in_flight_max: usize,
-    /// How long a write may take before its client gets an error.
+    /// How long a write may wait without progress of its shard before its client gets an error.
     pub timeout: Duration,
 }
 
@@ -106,6 +110,8 @@ pub struct Inner {
     packer: ArcSwapOption<Packer>,
     /// Who may lead, the likeliest first, and since which term.
     guesses: Mutex<(u64, Vec<NodeId>)>,
+    limits: RouterLimits,
+    admission: admission::Admission,
     outbox: Mutex<Outbox>,
     link: Mutex<Option<Link>>,
     /// Something waits to be sent, and soon will be.
@@ -125,6 +131,8 @@ impl Router {
             telemetry,
             packer: ArcSwapOption::empty(),
             guesses: Mutex::default(),
+            limits,
+            admission: Default::default(),
             outbox: Mutex::new(outbox),
             link: Mutex::new(None),
             is_due: AtomicBool::default(),
@@ -155,7 +163,7 @@ impl Router {
 
     /// Hands over commands of one connection, one for each of the `replies`. Their way is a part of `trace`, if there is one.
     ///
-    /// They are answered `BUSY` when too much is waiting, and `CLUSTERDOWN` when it is closed: nothing was proposed.
+    /// They are answered `CLUSTERDOWN` when it is closed: nothing was proposed. Writes of clients pass `admit` first.
     pub fn submit<'i>(
         &self,
         items: impl IntoIterator<Item = &'i Item>,
@@ -325,6 +333,7 @@ impl Inner {
     fn complete(self: &Arc<Self>, sequence: u64, epoch: u64, verdict: Verdict) {
         let mut outbox = self.outbox.lock();
         outbox.complete(sequence, epoch, verdict);
+        self.admission.wake();
         self.pump(&mut outbox);
     }
 
@@ -346,10 +355,26 @@ impl Inner {
         self.pump(&mut outbox);
     }
 
+    /// Fails the writes whose deadline has passed.
+    fn expire(&self, outbox: &mut Outbox) {
+        let (progress, shard) = (self.context.system.progress(), self.context.shard);
+        let (now, wait, timeout) = (Instant::now(), Wait::Write(shard), self.limits.timeout);
+        if outbox.has_backlog_advanced(now) {
+            progress.note_leader(shard);
+        }
+        let unsent = if progress.has_advanced(wait, timeout) {
+            outbox::shard_busy
+        } else {
+            outbox::no_leader
+        };
+        outbox.expire(now, progress.extend(wait, timeout), unsent);
+        self.admission.wake();
+    }
+
     /// Returns whether anything is left to look after.
     fn tick(self: &Arc<Self>) -> bool {
         let mut outbox = self.outbox.lock();
-        outbox.expire(Instant::now());
+        self.expire(&mut outbox);
         if outbox.stuck()
             && let (_, nodes) = &mut *self.guesses.lock()
             && !nodes.is_empty()

@@ -1,7 +1,9 @@
 //! The outbox of a node: writes that wait, and batches that are on their way. No I/O here.
 
+mod resume;
+
 use std::collections::VecDeque;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes, BytesMut};
 use prost::encoding::message;
@@ -12,6 +14,9 @@ use resp::{Reply, ReplyError};
 
 use super::{Awaited, RouterLimits};
 use talus_base::telemetry::traces::{Parent, Span};
+
+/// A write that has waited this long is part of a backlog.
+const BACKLOG_AGE: Duration = Duration::from_millis(500);
 
 /// Where batches go.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -25,7 +30,7 @@ pub enum Route {
 /// What became of a batch.
 #[derive(Debug)]
 pub enum Verdict {
-    /// Applied; one reply per command.
+    /// Applied; one reply per command, or only for the first ones (see `resume`).
     Replies(Vec<Reply>),
     /// Applied before, its answers are no longer kept.
     Forgotten,
@@ -98,6 +103,8 @@ pub struct Outbox {
     flying_bytes: usize,
     last_sequence: u64,
     last_applied: u64,
+    /// The leader has replied since the last check for progress.
+    was_answered: bool,
     route: Option<Route>,
     epoch: u64,
     term: u64,
@@ -118,6 +125,7 @@ impl Outbox {
             flying_bytes: 0,
             last_sequence: 0,
             last_applied: 0,
+            was_answered: false,
             route: None,
             epoch: 0,
             term: 0,
@@ -134,18 +142,13 @@ impl Outbox {
         self.waiting_commands
     }
 
-    /// Takes commands of one connection, one for each of the `replies`. They are `BUSY` when the limit of waiting bytes is reached.
+    /// Takes commands of one connection, one for each of the `replies`.
     pub fn accept<'i>(
         &mut self,
         items: impl IntoIterator<Item = &'i Item>,
         replies: Awaited,
         trace: Option<&Parent>,
     ) {
-        if self.bytes() >= self.limits.waiting_bytes_max {
-            let busy =
-                ReplyError::Raw("BUSY too many writes are waiting for the log; retry later".into());
-            return replies.fail(&busy);
-        }
         let before = self.waiting.len();
         let commands = items.into_iter().map(|item| put_item(item, &mut self.waiting)).count();
         if commands != replies.count() {
@@ -241,6 +244,7 @@ impl Outbox {
     /// Takes note of what became of a batch that was sent in `epoch`.
     pub fn complete(&mut self, sequence: u64, epoch: u64, verdict: Verdict) {
         let Ok(at) = self.flights.binary_search_by_key(&sequence, |f| f.sequence) else { return };
+        self.was_answered |= matches!(verdict, Verdict::Replies(_));
         match verdict {
             Verdict::Replies(replies) => self.answer(at, replies),
             Verdict::Forgotten => self.fail(at, &crate::keyspace::forgotten()),
@@ -253,6 +257,9 @@ impl Outbox {
     fn answer(&mut self, at: usize, replies: Vec<Reply>) {
         let Some(flight) = self.land(at) else { return };
         self.last_applied = self.last_applied.max(flight.sequence);
+        if replies.len() < flight.tickets.iter().map(|ticket| ticket.replies.count()).sum() {
+            return self.resume(at, flight, replies);
+        }
         let mut replies = replies.into_iter();
         flight.tickets.into_iter().for_each(|ticket| ticket.replies.give(&mut replies));
     }
@@ -330,28 +337,41 @@ impl Outbox {
         self.route.is_none() && !(self.flights.is_empty() && self.waiting_tickets.is_empty())
     }
 
-    /// Ends the waits whose time is over.
-    pub fn expire(&mut self, now: Instant) {
-        let timeout = self.limits.timeout;
+    /// Whether writes have been waiting for long, and the leader has replied to earlier ones since the previous call.
+    pub fn has_backlog_advanced(&mut self, now: Instant) -> bool {
+        let mut tickets =
+            self.flights.iter().flat_map(|it| &it.tickets).chain(&self.waiting_tickets);
+        let has_backlog = tickets.next().is_some_and(|it| it.replies.since + BACKLOG_AGE <= now);
+        std::mem::take(&mut self.was_answered) && has_backlog
+    }
+
+    /// Fails the writes that are older than `timeout`, with `unsent` if they cannot have been proposed.
+    pub fn expire(&mut self, now: Instant, timeout: Duration, unsent: fn() -> ReplyError) {
         let due = |t: &Ticket| t.replies.since + timeout <= now;
         while let Some(at) = self.flights.iter().position(|f| f.tickets.iter().all(due)) {
             let error = match self.flights.get(at) {
                 Some(f) if f.perhaps_proposed || (f.sent.is_some() && f.departed) => uncertain(),
-                _ => no_leader(),
+                _ => unsent(),
             };
             self.fail(at, &error);
         }
         while let Some(ticket) = self.waiting_tickets.pop_front_if(|t| due(t)) {
             self.waiting.advance(ticket.bytes);
             self.waiting_commands -= ticket.replies.count();
-            ticket.replies.fail(&no_leader());
+            ticket.replies.fail(&unsent());
         }
     }
 }
 
 /// What a client hears when nothing was proposed because there is no leader or no quorum.
-fn no_leader() -> ReplyError {
+pub fn no_leader() -> ReplyError {
     ReplyError::ClusterDown("no leader with a quorum; nothing was written".into())
+}
+
+/// The error for a write that timed out behind other writes before it was proposed.
+pub fn shard_busy() -> ReplyError {
+    let text = "timed out behind earlier writes (raft.write_timeout_ms, raft.busy_timeout_ms); nothing was written";
+    ReplyError::ClusterDown(text.into())
 }
 
 /// What a client hears when the outcome of its write is unknown.
@@ -384,8 +404,6 @@ fn encode_batch(origin: &Origin, items: &Bytes) -> Bytes {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use futures::FutureExt;
 
     use super::*;
@@ -415,7 +433,7 @@ mod tests {
 
     /// What the client hears when its time is over.
     fn expired(outbox: &mut Outbox, answer: impl Future<Output = Vec<Reply>>) -> String {
-        outbox.expire(Instant::now() + Duration::from_secs(2));
+        outbox.expire(Instant::now() + Duration::from_secs(2), outbox.limits.timeout, no_leader);
         let replies = answer.now_or_never().expect("answered");
         let Some(Reply::Error(error)) = replies.first() else { panic!("no error: {replies:?}") };
         error.to_string()

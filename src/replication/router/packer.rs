@@ -24,10 +24,11 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use super::outbox::Verdict;
-use super::{ENOUGH_COMMANDS, GATHER_MAX, Inner};
+use super::{ENOUGH_COMMANDS, GATHER_MAX, Inner, RequestLimits};
 use crate::keyspace::{BatchOutcome, Keyspace, Outcome, encode_replies};
 use crate::threads::Threads;
 use talus_base::clock::LogClock;
+use talus_base::config::Live;
 use talus_base::telemetry::traces::{Parent, Span};
 use talus_base::telemetry::{Histogram, Metrics};
 
@@ -38,7 +39,7 @@ pub struct PackerLimits {
     pub entry_bytes_max: usize,
     /// Entries proposed and not yet applied.
     pub entries_in_flight_max: usize,
-    /// Bytes of batches that wait to be proposed, over which more are refused.
+    /// Bytes of another node's batches that are expected to wait at most. At twice as many, more are refused.
     pub waiting_bytes_max: usize,
     /// What one request may cost when it is applied, in steps of about a nanosecond.
     pub request_steps_max: u64,
@@ -96,6 +97,8 @@ struct State {
     is_gathered: bool,
     in_flight: usize,
     row_steps: u64,
+    on_disk: f64,
+    config: Option<Live>,
     restrictions: Restrictions,
     holds: Holds,
     /// A timer is set that pumps.
@@ -180,8 +183,7 @@ impl Packer {
         done: Done,
     ) {
         let mut state = self.inner.state.lock();
-        let remote = matches!(done, Done::Remote { .. });
-        if remote && state.waiting_bytes >= self.inner.limits.waiting_bytes_max {
+        if state.is_flooded_by(&done, self.inner.limits.waiting_bytes_max) {
             drop(state);
             let busy = ReplyError::Raw(
                 "BUSY too many writes are waiting at the leader; retry later".into(),
@@ -216,6 +218,20 @@ impl Packer {
     /// What the next entries are to name as the price of a row.
     pub fn set_row_steps(&self, steps: u64) {
         self.inner.state.lock().row_steps = steps;
+    }
+
+    /// Takes the request limits from live settings instead of [`PackerLimits`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_settings(self, config: Live) -> Self {
+        self.inner.state.lock().config = Some(config);
+        self
+    }
+
+    /// Sets the fraction of the data that does not fit in memory.
+    #[doc(hidden)]
+    pub fn set_fraction_on_disk(&self, fraction: f64) {
+        self.inner.state.lock().on_disk = fraction;
     }
 
     /// Which writes the next entries are to have refused.
@@ -356,6 +372,19 @@ fn verdict_of(error: &WriteError) -> Verdict {
 }
 
 impl State {
+    /// Whether another node has queued far more than its own backpressure allows. That happens when its writes time out
+    /// and it sends new ones. Batches from closed streams count against every sender.
+    fn is_flooded_by(&self, done: &Done, bytes_max: usize) -> bool {
+        let Done::Remote { answers: stream, .. } = done else { return false };
+        let bytes = self.waiting.iter().map(|it| match &it.done {
+            Done::Remote { answers, .. } if answers.same_channel(stream) || answers.is_closed() => {
+                it.batch.len()
+            }
+            _ => 0,
+        });
+        self.waiting_bytes / 2 >= bytes_max && bytes.sum::<usize>() / 2 >= bytes_max
+    }
+
     /// Makes one entry of what waits, and begins its spans. Field 4 of `Entry` is the batches, encoded already.
     fn pack(
         &mut self,
@@ -364,17 +393,17 @@ impl State {
         queue: &Histogram,
     ) -> (Bytes, Vec<Done>, Vec<Span>) {
         let bytes_max = limits.entry_bytes_max;
+        let fixed = RequestLimits::fixed(limits.request_steps_max);
         let head = Entry {
             now_ms,
             seed: rand::random(),
-            steps_max: limits.request_steps_max,
             row_steps: self.row_steps,
             lacks_replicas: self.restrictions.lacks_replicas,
             is_full: self.restrictions.is_full,
             lacks_room: self.restrictions.lacks_room,
-            ..Entry::default()
+            ..self.config.as_ref().map_or(fixed, RequestLimits::of).entry(self.on_disk)
         };
-        let mut entry = BytesMut::with_capacity(self.waiting_bytes.min(bytes_max) + 64);
+        let mut entry = BytesMut::with_capacity(self.waiting_bytes.min(bytes_max) + 96);
         head.encode_raw(&mut entry);
         let mut waiters = Vec::with_capacity(self.waiting.len());
         let mut spans = Vec::new();

@@ -44,7 +44,7 @@ impl Connection {
     /// # Errors
     /// When the client is gone.
     pub(crate) async fn block(&mut self, query: Query, wait: Wait) -> io::Result<()> {
-        if let Err(error) = self.admit(&query, &wait) {
+        if let Err(error) = self.admit(&query, &wait).await? {
             self.reply(&Reply::Error(error));
             return Ok(());
         }
@@ -65,12 +65,14 @@ impl Connection {
         Ok(())
     }
 
-    fn admit(&mut self, query: &Query, wait: &Wait) -> Result<(), ReplyError> {
+    async fn admit(&mut self, query: &Query, wait: &Wait) -> io::Result<Result<(), ReplyError>> {
         if wait.keys.len() > KEYS_MAX {
-            return Err(ReplyError::Raw(format!("ERR cannot wait for more than {KEYS_MAX} keys")));
+            let text = format!("ERR cannot wait for more than {KEYS_MAX} keys");
+            return Ok(Err(ReplyError::Raw(text)));
         }
         let bytes = 3 * bytes_of(&query.request) + KEY_BYTES * wait.keys.len();
-        if self.wire.keep(self.session.kept_bytes() + bytes) { Ok(()) } else { Err(no_room()) }
+        let fits = self.wire.keep(self.session.kept_bytes() + bytes).await?;
+        Ok(if fits { Ok(()) } else { Err(no_room()) })
     }
 
     async fn take_when_there<'s>(

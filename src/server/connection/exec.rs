@@ -269,7 +269,7 @@ async fn locals_in_time(
 ) -> Locals {
     let mut replies = Vec::with_capacity(exec.locals.len());
     let answered = answer_locals(server, client, session, exec, &mut replies);
-    if tokio::time::timeout(LOCALS_MAX, answered).await.is_err() {
+    if server.replica.load_full().consensus.await_apply(LOCALS_MAX, answered).await.is_none() {
         let text = "timed out waiting for this command in the transaction";
         replies.resize(exec.locals.len(), Reply::Error(ReplyError::Uncertain(text)));
     }
@@ -315,6 +315,7 @@ impl Reading {
 
     /// Gives the replies in the order of the queue.
     fn give_all(&self, view: &mut View<'_>, locals: Vec<Reply>, out: &mut ReplyWriter<'_>) {
+        talus_commands::expect_keys(view, self.item.requests.iter().map(|it| &it.args[..]));
         out.array(self.exec.commands.len());
         let places = self.exec.locals.iter().map(|step| step.at);
         let mut locals = places.zip(locals).peekable();

@@ -5,6 +5,7 @@ pub(crate) mod blocking;
 pub(crate) mod exec;
 pub(crate) mod limits;
 pub(crate) mod listener;
+pub(crate) mod oversize;
 pub(crate) mod pace;
 pub(crate) mod socket;
 pub(crate) mod subscriber;
@@ -46,6 +47,8 @@ pub struct Connection {
     pace: Pace,
     /// Until the next request whose keys are noted.
     pub(super) countdown: Countdown,
+    /// Why the request that is being skipped exceeds the size limit, if it does.
+    oversize: Option<resp::ReplyError>,
     closing: bool,
     place: Place,
     /// Nobody sees it any more when it ends, also by a panic of its task.
@@ -149,6 +152,7 @@ impl Connection {
             run: Run::Empty,
             pace: Pace::default(),
             countdown: Countdown::default(),
+            oversize: None,
             closing: false,
             place: Place::Clients,
         }
@@ -230,7 +234,6 @@ impl Connection {
                     // What needs neither log nor data never waits: others get a turn here.
                     coop::consume_budget().await;
                 }
-                Ok(None) if self.flush_and_read().await? => {}
                 Ok(None) => break,
                 Err(error) => {
                     self.flush().await?;
@@ -243,17 +246,13 @@ impl Connection {
         self.expect().await
     }
 
-    /// Carries out the requests gathered so far. Whether more was read meanwhile.
-    async fn flush_and_read(&mut self) -> io::Result<bool> {
-        let read = self.wire.input.len();
-        self.flush().await?;
-        Ok(self.wire.input.len() > read)
-    }
-
     /// Sees to it that the rest of a large request finds room, or is dropped as it comes.
     async fn expect(&mut self) -> io::Result<()> {
         let announced = Some(self.decoder.announced_bytes()).filter(|bytes| *bytes > FREE_BYTES);
-        if !self.wire.expect(announced.unwrap_or(0)).await? {
+        if let Some(Err(error)) = announced.map(|_| self.check_announced()) {
+            self.oversize = Some(error);
+            self.decoder.skip(&mut self.wire.input);
+        } else if !self.wire.expect(announced.unwrap_or(0)).await? {
             self.decoder.skip(&mut self.wire.input);
         }
         Ok(())
@@ -337,10 +336,11 @@ impl Connection {
     /// A request without words is one that was dropped for want of room.
     async fn plan(&mut self, request: Request) -> io::Result<Plan> {
         let queued = self.session.kept_bytes() + bytes_of(&request);
-        let fits = self.session.queued().is_none() || self.wire.keep(queued + self.run.bytes());
+        let fits =
+            self.session.queued().is_none() || self.wire.keep(queued + self.run.bytes()).await?;
         if !fits || request.is_empty() {
             self.flush().await?;
-            return Ok(self.session.refuse(no_room()));
+            return Ok(self.session.refuse(self.oversize.take().unwrap_or_else(no_room)));
         }
         Ok(match self.find_command(&request) {
             // The user may become another one here, and all requests of a run must have the same.

@@ -2,13 +2,15 @@
 //!
 //! Invariants
 //! * Of a reply that the client does not want to hear nothing is ever among what is to be written.
-//! * Replies that a client does not take yet do not keep its requests from being read, as long as
-//!   there is room for both. So it may send a long pipeline before it reads anything.
-//! * All that is held here is charged to the budget of all clients. Of a reply that is made while it is
+//! * Replies that a client does not take yet do not keep its requests from being read, up to
+//!   the query buffer limit. So it may send a long pipeline before it reads anything.
+//! * All but the backlog is charged to the budget of all clients. Of a reply that is made while it is
 //!   written that is one piece, for which there is always room.
 //! * A client that takes nothing for `STALL_MAX` while replies wait is given up; one that takes
 //!   them slowly only if others lack what is held for it.
 //! * What is pushed to the client is written between replies, never amid one.
+
+mod read_ahead;
 
 use std::convert::Infallible;
 use std::io;
@@ -21,7 +23,8 @@ use tokio::sync::mpsc;
 
 use super::limits::{KEEP_BYTES, READ_BYTES_MAX, READ_BYTES_MIN, WRITE_BYTES};
 use super::socket::{Passed, Socket};
-use crate::resources::budget::Share;
+use crate::resources::backlog::Backlog;
+use crate::resources::budget::{PATIENCE, Share};
 use crate::{Client, Server, now};
 
 /// How long a client may leave its replies unread, and a large request unfinished.
@@ -44,6 +47,10 @@ pub struct Wire {
     socket: Socket,
     /// Read and not understood yet.
     pub input: BytesMut,
+    /// Read ahead; follows `input`.
+    backlog: Backlog,
+    /// Bytes read since the stall timer was last restarted.
+    sent_while_stalled: usize,
     /// To be written.
     pub output: BytesMut,
     /// Bytes of requests that were understood and are still needed.
@@ -76,6 +83,8 @@ impl Wire {
     pub fn new(server: Arc<Server>, client: Arc<Client>, socket: Socket) -> Self {
         let share = server.budget.share();
         Self {
+            backlog: Backlog::new(Arc::clone(&server.budget)),
+            sent_while_stalled: 0,
             server,
             client,
             socket,
@@ -131,7 +140,8 @@ impl Wire {
             self.server.telemetry.error(&error.to_string());
         }
         if self.is_heard {
-            resp::encode(reply, protocol, &mut self.output);
+            let encode = || resp::encode(reply, protocol, &mut self.output);
+            proto::codec::without_stalling(reply.held_bytes(), encode);
         }
     }
 
@@ -144,6 +154,10 @@ impl Wire {
         loop {
             self.write_pushes()?;
             self.settle();
+            if self.backlog.pop_into(&mut self.input) {
+                tokio::task::coop::consume_budget().await;
+                return Ok(true);
+            }
             match self.step(true, true).await? {
                 Step::Read(bytes) => {
                     self.read(bytes);
@@ -186,9 +200,11 @@ impl Wire {
             self.write_pushes()?;
             match self.step(true, true).await? {
                 Step::Read(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-                Step::Read(bytes) if self.read_ahead(bytes) => {}
-                Step::Read(_) => {
-                    return Err(self.give_up("the client sent too much data while blocked"));
+                Step::Read(bytes) => {
+                    self.read_ahead(bytes);
+                    if let Some(overflow) = self.overflow() {
+                        return Err(self.disconnect_for(overflow));
+                    }
                 }
                 Step::Wrote(bytes) => self.wrote(bytes),
                 Step::Pushed => {}
@@ -282,6 +298,7 @@ impl Wire {
     fn read(&mut self, bytes: usize) {
         self.server.telemetry.counters.net_input_bytes.add(bytes as u64);
         self.server.telemetry.counters.net_reads.increment();
+        self.note_sending(bytes);
         let much = bytes >= self.read_bytes;
         self.read_bytes = if much { READ_BYTES_MAX } else { READ_BYTES_MIN };
         self.note();
@@ -323,41 +340,6 @@ impl Wire {
         Ok(self.output.is_empty())
     }
 
-    /// Writes all that waits.
-    ///
-    /// # Errors
-    /// When the connection broke or was killed, or replies were not taken.
-    pub async fn drain(&mut self) -> io::Result<()> {
-        self.write_all(false).await
-    }
-
-    /// Writes all that waits. `reads` meanwhile what fits, if it is to.
-    async fn write_all(&mut self, mut reads: bool) -> io::Result<()> {
-        self.note();
-        while !self.write_now()? {
-            let since = now();
-            self.stalled.get_or_insert(since);
-            let step = self.step(reads, false).await?;
-            self.waited += since.elapsed();
-            match step {
-                Step::Read(bytes) => reads = bytes > 0 && self.read_ahead(bytes),
-                Step::Wrote(bytes) => self.wrote(bytes),
-                Step::Pushed => {}
-                Step::Killed => return Err(io::Error::other("killed")),
-                Step::Late => return Err(self.give_up("the client is not reading its replies")),
-            }
-        }
-        self.settle();
-        Ok(())
-    }
-
-    /// Takes note of what was read before its turn. Whether there is room for more.
-    fn read_ahead(&mut self, bytes: usize) -> bool {
-        self.read(bytes);
-        self.input.reserve(self.read_bytes);
-        self.share.try_set(self.held())
-    }
-
     /// Writes a reply while it is made elsewhere.
     ///
     /// The client may be sending a long pipeline before it takes anything, so that is read meanwhile.
@@ -383,16 +365,22 @@ impl Wire {
     async fn make_way(&mut self) -> io::Result<()> {
         let pieces = self.output.len().div_ceil(PIECE_BYTES).max(1) as u32;
         let shortage = Arc::clone(&self.server.long.shortage);
-        let is_too_slow = async {
-            tokio::time::sleep(SLOW_AFTER * pieces).await;
-            let rest = (STALL_MAX - SLOW_AFTER) * pieces;
-            let _ = tokio::time::timeout(rest, shortage.reaches_me()).await;
-        };
-        let reads = self.share.try_set(self.held() + self.read_bytes);
-        tokio::select! {
-            biased;
-            taken = self.write_all(reads) => taken,
-            () = is_too_slow => Err(self.give_up("the client is reading a large reply too slowly")),
+        loop {
+            let backlog = self.backlog.bytes();
+            let is_too_slow = async {
+                tokio::time::sleep(SLOW_AFTER * pieces).await;
+                let rest = (STALL_MAX - SLOW_AFTER) * pieces;
+                tokio::time::timeout(rest, shortage.reaches_me()).await.is_ok()
+            };
+            let blocks_others = tokio::select! {
+                biased;
+                taken = self.drain() => return taken,
+                blocks_others = is_too_slow => blocks_others,
+            };
+            let is_sending = self.backlog.bytes() >= backlog + READ_BYTES_MAX;
+            if blocks_others || !is_sending {
+                return Err(self.give_up("the client is reading a large reply too slowly"));
+            }
         }
     }
 
@@ -421,11 +409,15 @@ impl Wire {
     /// # Errors
     /// As [`Wire::drain`].
     pub async fn expect(&mut self, announced: usize) -> io::Result<bool> {
+        if announced > 0 && announced == self.announced {
+            // An admitted request is not rejected halfway because its buffer has grown.
+            return Ok(true);
+        }
         self.announced = 0;
         let mut fits = self.share.try_set(self.held_with(announced));
         if !fits {
             self.drain().await?;
-            fits = self.share.wait_for(self.held_with(announced)).await;
+            fits = self.await_memory(self.held_with(announced)).await;
         }
         if fits {
             self.announced = announced;
@@ -466,11 +458,40 @@ impl Wire {
     /// As [`Wire::drain`].
     pub async fn make_room(&mut self, bytes: usize) -> io::Result<bool> {
         self.drain().await?;
-        Ok(self.share.wait_for(self.held() + bytes).await)
+        Ok(self.await_memory(self.held() + bytes).await)
     }
 
-    /// Whether so many bytes more of requests may be kept.
-    pub fn keep(&mut self, kept: usize) -> bool {
+    /// Waits until this connection may hold so many bytes. Requests behind a long write keep their memory until it ends.
+    async fn await_memory(&mut self, held: usize) -> bool {
+        let deadline =
+            self.server.replica.load().consensus.progress().deadline(raft::Wait::Memory, PATIENCE);
+        while !self.share.wait_for(held).await {
+            if deadline.has_passed() || self.client.is_killed() {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Whether so many bytes of requests may be kept, after pending replies have been written if necessary.
+    ///
+    /// # Errors
+    /// As [`Wire::drain`].
+    pub async fn keep(&mut self, kept: usize) -> io::Result<bool> {
+        if self.try_keep(kept) {
+            return Ok(true);
+        }
+        self.drain().await?;
+        let progress = self.server.replica.load().consensus.progress().clone();
+        if progress.has_advanced(raft::Wait::Memory, PATIENCE) {
+            Box::pin(self.await_memory(self.held() - self.kept + kept)).await;
+        }
+        Ok(self.try_keep(kept))
+    }
+
+    fn try_keep(&mut self, kept: usize) -> bool {
+        // The announced request has arrived and is part of `kept`.
+        self.announced = 0;
         let before = std::mem::replace(&mut self.kept, kept);
         let fits = self.share.try_set(self.held());
         if !fits {
@@ -504,8 +525,9 @@ impl Wire {
     /// For CLIENT LIST.
     fn note(&self) {
         let free = self.input.capacity() - self.input.len();
-        let total = self.held() + size_of::<Self>();
-        self.client.note_memory([self.input.len(), free, self.kept, self.output.len(), total]);
+        let unread = self.input.len() + self.backlog.bytes();
+        let total = self.held() + self.backlog.bytes() + size_of::<Self>();
+        self.client.note_memory([unread, free, self.kept, self.output.len(), total]);
     }
 
     /// Says why a client that does not read its replies is disconnected.

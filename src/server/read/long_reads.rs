@@ -121,14 +121,14 @@ pub(crate) async fn on_snapshots<T: Send + 'static>(
     for replica in replicas {
         stores.push(ready_store(replica, consistency).await?);
     }
-    let budget = server.config.config().limits.request_steps_max;
+    let limits = talus_replication::router::RequestLimits::of(&server.config);
     let work = move |turn: &mut Turn| {
         let snapshots = stores.iter().map(|(store, clock)| {
             (store.snapshot().unwrap_or_else(|fault| talus_base::fault::fatal(&fault)), *clock)
         });
         let snapshots = Vec::from_iter(snapshots);
         let mut views = Vec::from_iter(snapshots.iter().map(|(it, clock)| it.view(0, *clock)));
-        views.iter().for_each(|view| view.steps().set_read_budget(budget));
+        views.iter().for_each(|view| view.steps().set_read_quota(limits.for_read(view.steps())));
         read(&mut views, turn)
     };
     server.long.run(format!("reading for {}", what.to_uppercase()), work).await
@@ -147,6 +147,8 @@ async fn ready_store(
     if consistency.pushes_time() && next.is_some_and(|deadline| deadline <= clock) {
         push_time(replica).await?;
     }
+    // Write-back waits for the running write. Reads queue here, not in the thread pool that all shards share.
+    let _turn = replica.write_back.lock().await;
     let drained = drain(Arc::clone(&store)).await;
     drained.unwrap_or_else(|fault| talus_base::fault::fatal(&fault));
     Ok((store, clock))

@@ -23,6 +23,7 @@ use talus_base::identity::{DataError, Identity, Life, Marks};
 use talus_base::telemetry::traces::Parent;
 use talus_replication::keyspace::{Current, Keyspace, users};
 use talus_replication::router::{Awaited, Broadcast, Packer, Router};
+use talus_replication::upload;
 
 /// A replica, the way to its leader, and what it shares with the others of its node.
 pub struct Replica {
@@ -47,6 +48,8 @@ pub struct Replica {
     /// Set by reads, and cleared by whoever invalidates the caches of clients for its sake.
     pub(super) was_read: AtomicBool,
     pub(super) digests: Digests,
+    /// Held by the long read that waits for write-back.
+    pub(super) write_back: tokio::sync::Mutex<()>,
     pub(super) pause: Arc<Pause>,
     life: Arc<Mutex<Life>>,
     held_up_by: Mutex<Vec<NodeId>>,
@@ -77,6 +80,7 @@ impl Replica {
             hold: Hold::default(),
             was_read: false.into(),
             digests: Digests::default(),
+            write_back: Default::default(),
             pause: Arc::default(),
             life: Arc::new(Mutex::new(life)),
             held_up_by: Mutex::default(),
@@ -99,6 +103,7 @@ impl Replica {
             hold: Hold::default(),
             was_read: false.into(),
             digests: Digests::default(),
+            write_back: Default::default(),
             pause: Arc::clone(&self.pause),
             life: Arc::clone(&self.life),
             held_up_by: Mutex::default(),
@@ -206,7 +211,14 @@ impl Replica {
 
     /// Has the log of this shard carry out a request of the server itself.
     pub async fn carry_out(&self, args: Vec<Bytes>) -> Reply {
-        self.write(&[users::own_item(args)]).await.swap_remove(0)
+        let item = users::own_item(args);
+        if upload::is_large(&item)
+            && self.level() >= talus_commands::COMPATIBILITY_LEVEL
+            && self.serves().is_ok()
+        {
+            return Box::pin(upload::write(&self.router, &item, None)).await;
+        }
+        self.write(&[item]).await.swap_remove(0)
     }
 
     /// Hands writes over to the log, at once. The future has a reply for each.

@@ -20,7 +20,7 @@ use crate::connection::limits::FREE_BYTES;
 use talus_base::config::Live;
 
 /// How long a connection waits for room before it is told so.
-const PATIENCE: Duration = Duration::from_secs(5);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
 /// What a push takes besides its text: most are short.
 const PUSH_BYTES: usize = 384;
 
@@ -30,6 +30,8 @@ pub struct Budget {
     used: AtomicUsize,
     /// What is pushed to clients and they have yet to take.
     pushed: AtomicUsize,
+    /// Bytes in the [backlogs](super::backlog) of all connections.
+    pub(super) backlogs: AtomicUsize,
     /// Who waits first is served first: large requests are not starved by smaller ones.
     queue: tokio::sync::Mutex<()>,
     freed: Notify,
@@ -40,7 +42,7 @@ impl Budget {
     pub fn new(config: Live) -> Arc<Self> {
         let (queue, freed) = (tokio::sync::Mutex::default(), Notify::new());
         let (used, pushed) = (AtomicUsize::new(0), AtomicUsize::new(0));
-        Arc::new(Self { config, used, pushed, queue, freed })
+        Arc::new(Self { config, used, pushed, backlogs: 0.into(), queue, freed })
     }
 
     /// Bytes charged.
@@ -62,6 +64,13 @@ impl Budget {
     /// Whether there is no room at all.
     pub fn is_exhausted(&self) -> bool {
         self.used() + self.pushed.load(Ordering::Relaxed) >= self.limit()
+    }
+
+    /// Backlogs may use the free part of the budget plus one query buffer, so one client can always reach its own limit.
+    pub(super) fn are_backlogs_full(&self) -> bool {
+        let free = self.limit().saturating_sub(self.used() + self.pushed.load(Ordering::Relaxed));
+        let query_buffer = self.config.now().server.query_buffer_bytes_max.as_usize();
+        self.backlogs.load(Ordering::Relaxed) > free.saturating_add(query_buffer)
     }
 
     fn limit(&self) -> usize {

@@ -25,7 +25,7 @@ use crate::{Client, read};
 use talus_base::telemetry::traces::Parent;
 use talus_commands::{Merge, Reach};
 use talus_replication::keyspace::{placement, users};
-use talus_replication::router::Awaited;
+use talus_replication::upload;
 
 /// How items are carried out.
 #[derive(Clone, Copy)]
@@ -116,9 +116,13 @@ impl Shards {
 
     /// Sends each group to its shard, concurrently. The replies are in the order of the items.
     async fn scatter(&self, way: Way<'_>, groups: &Groups<'_>, items: &[Item]) -> Vec<Reply> {
+        let fits_one_round = || {
+            groups.iter().all(|(route, _)| route.router.has_capacity())
+                && !groups.places.iter().any(|at| upload::is_large(&items[*at]))
+        };
         let answers = match way {
-            Way::Log(trace) => self.submit(groups, items, trace).await,
-            Way::Tracked(..) | Way::Read(_) => {
+            Way::Log(trace) if fits_one_round() => self.submit(groups, items, trace).await,
+            _ => {
                 let part = |places: &[usize]| Vec::from_iter(places.iter().map(|at| &items[*at]));
                 let parts =
                     Vec::from_iter(groups.iter().map(|(route, places)| (route, part(places))));
@@ -154,11 +158,7 @@ impl Shards {
         let answered = async {
             self.system.serves()?;
             match way {
-                Way::Log(trace) => {
-                    let (awaited, replies) = Awaited::new(items.len());
-                    route.router.submit(items.iter().map(Borrow::borrow), awaited, trace);
-                    Ok(replies.await)
-                }
+                Way::Log(trace) => Ok(self.submit_to(route, items, trace).await),
                 Way::Tracked(client, trace) => {
                     Ok(Box::pin(self.submit_tracked(client, route, items, trace)).await)
                 }

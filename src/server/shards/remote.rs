@@ -11,9 +11,9 @@ use prost::Message;
 use proto::log::v1::{Batch, Item};
 use proto::node::v1::cluster_client::ClusterClient;
 use proto::node::v1::{ReadReply, ReadRequest};
-use raft::NodeId;
+use raft::{NodeId, Wait};
 use resp::{Protocol, Reply, ReplyError};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 use tonic::Status;
 
 use super::{Route, Shards};
@@ -24,7 +24,7 @@ use talus_base::config::Consistency;
 
 /// With so many bytes of replies the other items are left to another call.
 const REPLY_BYTES_ENOUGH: usize = 1 << 20;
-/// How long a node that is present may take over a call.
+/// How long a node that is present may take over a call, unless the shard is busy.
 const CALL_MAX: Duration = Duration::from_secs(30);
 /// Between two looks whether it is, and between two rounds of calls.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -129,6 +129,8 @@ async fn ask(
     node: NodeId,
     request: ReadRequest,
 ) -> Option<ReadReply> {
+    let deadline =
+        shards.system.consensus.progress().deadline(Wait::RemoteRead(route.shard), CALL_MAX);
     let (channel, route) = shards.call(node, route.shard)?;
     let mut client = ClusterClient::new(channel).max_decoding_message_size(usize::MAX);
     let is_gone = async {
@@ -137,8 +139,8 @@ async fn ask(
         }
     };
     tokio::select! {
-        reply = timeout(CALL_MAX, client.read(ReadRequest { route: Some(route), ..request })) => {
-            Some(reply.ok()?.ok()?.into_inner())
+        reply = deadline.run(client.read(ReadRequest { route: Some(route), ..request })) => {
+            Some(reply?.ok()?.into_inner())
         }
         () = is_gone => None,
     }
@@ -157,8 +159,9 @@ pub async fn serve_read(server: Arc<Server>, request: ReadRequest) -> Result<Rea
     let reader = Reader { touches: !request.no_touch, ..Reader::linearizable(&server) };
     let mut replies = BytesMut::new();
     for item in &batch.items {
-        let reply = read::item(reader, &replica, item).await;
-        resp::encode(&reply.map_err(unavailable)?, Protocol::Node, &mut replies);
+        let reply = read::item(reader, &replica, item).await.map_err(unavailable)?;
+        let encode = || resp::encode(&reply, Protocol::Node, &mut replies);
+        proto::codec::without_stalling(reply.held_bytes(), encode);
         if replies.len() >= REPLY_BYTES_ENOUGH {
             break;
         }

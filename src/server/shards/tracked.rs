@@ -6,13 +6,12 @@
 use std::borrow::Borrow;
 
 use proto::log::v1::Item;
+use raft::Wait;
 use resp::Reply;
-use tokio::time::timeout;
 
 use super::{Route, Shards};
 use crate::Client;
 use talus_base::telemetry::traces::Parent;
-use talus_replication::router::Awaited;
 
 impl Shards {
     /// Submits writes to one shard, and returns their replies once their invalidations are queued. If this node
@@ -28,8 +27,7 @@ impl Shards {
         for item in items {
             indexed.push(Item { wants_index: true, ..Borrow::<Item>::borrow(item).clone() });
         }
-        let (awaited, answers) = Awaited::new(items.len());
-        route.router.submit(indexed.iter(), awaited, trace);
+        let answers = self.submit_to(route, &indexed, trace);
         let (mut replies, mut last, mut lacks_index) =
             (Vec::with_capacity(items.len()), None, false);
         for (answer, item) in answers.await.into_iter().zip(items) {
@@ -56,7 +54,9 @@ impl Shards {
             }
             None => {
                 let limit = self.live.now().raft.read_timeout_ms.duration();
-                timeout(limit, route.relay.reach(index)).await.unwrap_or(false)
+                let progress = self.system.consensus.progress();
+                let deadline = progress.deadline(Wait::RemoteRead(route.shard), limit);
+                deadline.run(route.relay.reach(index)).await.unwrap_or(false)
             }
         }
     }

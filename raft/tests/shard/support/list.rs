@@ -24,6 +24,8 @@ pub struct State {
     pub checkpoints_begun: usize,
     /// How long it takes to apply a chunk.
     pub apply_takes: Duration,
+    /// Applying uses CPU time until this is cleared.
+    pub apply_computes: bool,
     /// So many more installations find no room.
     pub installs_without_room: usize,
 }
@@ -46,6 +48,11 @@ impl List {
     fn add(&self, entries: &[Committed], record: Bytes) -> Vec<Option<usize>> {
         let takes = self.0.lock().apply_takes;
         std::thread::sleep(takes);
+        while self.0.lock().apply_computes {
+            let begun = std::time::Instant::now();
+            while begun.elapsed() < Duration::from_millis(20) {}
+            std::thread::sleep(Duration::from_millis(20));
+        }
         let mut state = self.0.lock();
         state.record = Some(record);
         let answers = entries.iter().map(|entry| {
