@@ -9,6 +9,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     }
     let descriptors = protox::compile(files, ["proto"])?;
     // Bytes everywhere: decoding a message out of a `Bytes` copies no payload.
-    tonic_prost_build::configure().bytes(".").compile_fds(descriptors)?;
+    tonic_prost_build::configure()
+        .bytes(".")
+        .codec_path("crate::codec::PeerCodec")
+        .compile_fds(descriptors)?;
     Ok(())
 }

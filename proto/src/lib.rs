@@ -9,6 +9,9 @@
 //! * Every message has golden bytes under `tests/golden`; a change that alters them breaks
 //!   clusters in which two versions run side by side, and its test.
 
+#[doc(hidden)]
+pub mod codec;
+
 /// The Raft log: what one entry carries.
 pub mod log {
     mod decode;

@@ -17,8 +17,12 @@ use crate::inline::split_arguments;
 use crate::number::parse_i64;
 use crate::request::{Limits, Request};
 
-/// The most a buffer grows at once for an announced argument, unless more has arrived already.
+/// What an announcement alone can make the decoder reserve. Above this size, buffers grow by less than doubling.
 const RESERVE_BYTES_MAX: usize = 1 << 20;
+/// The rest of an argument is reserved once one part in this many has arrived.
+const RESERVE_FACTOR: usize = 8;
+/// Spare capacity of a large buffer, which keeps the caller's next read from doubling it.
+const SPARE_BYTES: usize = 64 << 10;
 /// Arguments that fit in one read are not worth a reservation.
 const BIG_BULK_BYTES: usize = 32 << 10;
 /// Positions kept from one request to the next.
@@ -95,6 +99,8 @@ pub struct Decoder {
     bulk: Option<usize>,
     /// Where the arguments so far begin and end.
     spans: Vec<(usize, usize)>,
+    /// The sum of the argument lengths announced so far.
+    payload_bytes: usize,
     /// The request that is arriving is dropped as it comes.
     skips: bool,
 }
@@ -110,6 +116,7 @@ impl Decoder {
             args_left: 0,
             bulk: None,
             spans: Vec::new(),
+            payload_bytes: 0,
             skips: false,
         }
     }
@@ -154,12 +161,26 @@ impl Decoder {
         }
     }
 
+    /// The announced bytes of the unfinished request's arguments, without protocol framing.
+    #[doc(hidden)]
+    pub fn announced_payload_bytes(&self) -> usize {
+        self.payload_bytes
+    }
+
+    /// The first two words of the unfinished request, as far as they have arrived and are short enough to be names.
+    #[doc(hidden)]
+    pub fn command_name(&self, buffer: &[u8]) -> Vec<Bytes> {
+        let words = self.spans.iter().take(2).filter_map(|&(start, end)| buffer.get(start..end));
+        words.take_while(|word| word.len() < BIG_BULK_BYTES).map(Bytes::copy_from_slice).collect()
+    }
+
     /// Drops the unfinished request: its bytes leave the buffer as they come, and at its end
     /// `decode` returns a request without words.
     pub fn skip(&mut self, buffer: &mut BytesMut) {
         self.spans.clear();
         self.skips = true;
         self.consume(buffer, self.position);
+        *buffer = BytesMut::from(&buffer[..]);
     }
 
     fn multibulk(&mut self, buffer: &mut BytesMut) -> Result<Step, ProtocolError> {
@@ -230,6 +251,7 @@ impl Decoder {
         }
         self.advance(line.next);
         self.bulk = Some(length);
+        self.payload_bytes = self.payload_bytes.saturating_add(length);
         Ok(Some(length))
     }
 
@@ -296,6 +318,11 @@ impl Decoder {
         let request = self.spans.iter().map(|&(start, end)| frame.slice(start..end)).collect();
         self.spans.clear();
         self.spans.shrink_to(SPANS_KEPT_MAX);
+        if frame.len() > RESERVE_BYTES_MAX.max(buffer.len()) {
+            // The remainder must not keep a large allocation alive.
+            *buffer = BytesMut::from(&buffer[..]);
+        }
+        self.payload_bytes = 0;
         self.skips = false;
         self.advance(0);
         request
@@ -312,12 +339,24 @@ impl Decoder {
         }
     }
 
-    /// Makes room for a big argument in few steps, each no larger than what has arrived or 1 MiB:
-    /// an announcement alone costs its sender as much as it costs us.
+    /// Grows the buffer for an argument that ends at `end`. One large argument causes little copying and leaves little
+    /// unused capacity; many small ones cause amortized growth.
     fn reserve(&self, buffer: &mut BytesMut, end: usize, length: usize) {
-        if length >= BIG_BULK_BYTES {
-            let missing = end - buffer.len();
-            buffer.reserve(missing.min(buffer.len().max(RESERVE_BYTES_MAX)));
+        if end <= RESERVE_BYTES_MAX {
+            if length >= BIG_BULK_BYTES {
+                buffer.reserve(end - buffer.len());
+            }
+            return;
+        }
+        let needed = match end / RESERVE_FACTOR <= buffer.len() {
+            true => end,
+            false => buffer.len(),
+        };
+        if buffer.capacity() < needed + SPARE_BYTES {
+            let amortized = (buffer.len() + buffer.len() / 2).max(RESERVE_BYTES_MAX);
+            let mut grown = BytesMut::with_capacity(needed.max(amortized) + SPARE_BYTES);
+            grown.extend_from_slice(buffer);
+            *buffer = grown;
         }
     }
 }
@@ -356,6 +395,24 @@ fn short_line(buffer: &[u8], position: usize) -> Option<Line> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_large_argument_takes_its_own_size_and_is_freed_with_its_request() {
+        const LENGTH: usize = 17 << 20;
+        let mut decoder = Decoder::new(Limits::default());
+        let mut buffer = BytesMut::from(&*format!("*2\r\n$4\r\nECHO\r\n${LENGTH}\r\n"));
+        for _ in 0..LENGTH / SPARE_BYTES {
+            assert_eq!(decoder.decode(&mut buffer), Ok(None));
+            let allowed = LENGTH.min(RESERVE_BYTES_MAX + RESERVE_FACTOR * buffer.len());
+            assert!(buffer.capacity() <= allowed + 2 * SPARE_BYTES);
+            buffer.resize(buffer.len() + SPARE_BYTES, b'x');
+        }
+        assert_eq!(decoder.command_name(&buffer), ["ECHO"]);
+        assert_eq!(decoder.announced_payload_bytes(), 4 + LENGTH);
+        buffer.extend_from_slice(b"\r\nPI");
+        let value = decoder.decode(&mut buffer).expect("valid").expect("whole").swap_remove(1);
+        assert_eq!((value.len(), value.is_unique(), &buffer[..]), (LENGTH, true, &b"PI"[..]));
+    }
 
     #[test]
     fn a_request_can_be_dropped_as_it_comes() {

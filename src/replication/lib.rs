@@ -3,6 +3,8 @@
 pub mod keyspace;
 pub mod router;
 pub mod threads;
+#[doc(hidden)]
+pub mod upload;
 
 #[cfg(test)]
 #[path = "../../tests/requests/mod.rs"]

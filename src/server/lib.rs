@@ -269,7 +269,7 @@ impl Gatekeeper for Server {
     }
 
     fn transaction_bytes_max(&self) -> usize {
-        self.config.now().raft.entry_bytes_max.as_usize()
+        self.config.write_bytes_max(true)
     }
 
     fn role(&self) -> &'static str {

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use crate::core::Core;
 use crate::error::Result;
+use crate::layout::STAGED_TAG;
 use crate::rocks::FIRST_BYTES;
 use crate::row::Column;
 
@@ -22,6 +23,8 @@ const PERIOD: Duration = Duration::from_secs(120);
 const RETRY: Duration = Duration::from_secs(5);
 /// Between two looks at what is waited for.
 const PAUSE: Duration = Duration::from_millis(50);
+/// Fewer bytes of staged fragments are not worth a compaction.
+const STAGED_BYTES_MIN: u64 = 64 << 10;
 /// About so much is compacted at once.
 const PART_BYTES: u64 = 128 << 20;
 
@@ -30,9 +33,13 @@ const PART_BYTES: u64 = 128 << 20;
 pub(crate) struct Deleted([AtomicU64; USERS.len()]);
 
 /// The columns that users fill, and how many deleted rows of each are left to ordinary compactions: some
-/// megabytes.
-const USERS: [(Column, u64); 3] =
-    [(Column::Meta, DEAD_KEYS_MIN), (Column::Chunks, 2_000), (Column::Pages, 10_000)];
+/// megabytes. In `system`, only staged fragments count.
+const USERS: [(Column, u64); 4] = [
+    (Column::Meta, DEAD_KEYS_MIN),
+    (Column::Chunks, 2_000),
+    (Column::Pages, 10_000),
+    (Column::System, 64),
+];
 pub(crate) const COLUMNS: [Column; 3] = [USERS[0].0, USERS[1].0, USERS[2].0];
 
 impl Deleted {
@@ -40,6 +47,13 @@ impl Deleted {
     pub fn add(&self, column: Column, rows: u64) {
         let place = USERS.iter().position(|(other, _)| *other == column);
         place.into_iter().for_each(|place| _ = self.0[place].fetch_add(rows, Ordering::Relaxed));
+    }
+
+    /// Counts a deletion that is written back.
+    pub fn note(&self, column: Column, key: &[u8]) {
+        if column != Column::System || key.first() == Some(&STAGED_TAG) {
+            self.add(column, 1);
+        }
     }
 
     /// Forgets those of some columns.
@@ -55,6 +69,7 @@ impl Deleted {
             let deleted = deleted.load(Ordering::Relaxed);
             let others = || match column {
                 Column::Meta => keys,
+                Column::System => 0,
                 _ => core.rocks.figure(|it| it.row_count(*column)).unwrap_or(u64::MAX),
             };
             deleted >= *min && deleted >= others() / 2
@@ -66,7 +81,7 @@ impl Deleted {
 /// Compacts all that users have written, until done or told to stop.
 pub(crate) fn collect_all(core: &Core, is_stopping: impl Fn() -> bool) -> Result<()> {
     core.dead_keys.store(0, Ordering::Relaxed);
-    collect(core, &COLUMNS, is_stopping)
+    collect(core, &Column::ALL, is_stopping)
 }
 
 /// The same for some columns.
@@ -75,7 +90,14 @@ fn collect(core: &Core, columns: &[Column], is_stopping: impl Fn() -> bool) -> R
     let _hurry = core.pace.hurry();
     expose_garbage(core, &is_stopping)?;
     core.deleted.clear(columns);
-    compact(core, columns, core.rocks.readable()?.parts(FIRST_BYTES, PART_BYTES), is_stopping)
+    let (system, others): (Vec<_>, Vec<_>) = columns.iter().partition(|it| **it == Column::System);
+    let (from, until) = (STAGED_TAG, STAGED_TAG + 1);
+    if core.rocks.readable()?.file_bytes_between(Column::System, &[from], &[until])
+        > STAGED_BYTES_MIN
+    {
+        compact(core, &system, std::iter::once(from..until), &is_stopping)?;
+    }
+    compact(core, &others, core.rocks.readable()?.parts(FIRST_BYTES, PART_BYTES), is_stopping)
 }
 
 /// One part at a time.

@@ -39,6 +39,9 @@ pub(crate) const DEAD_TAG: u8 = b'd';
 /// Tag of the records of the backlog.
 pub(crate) const BACKLOG_TAG: u8 = b'b';
 
+/// Tag of the staged fragments of large requests.
+pub(crate) const STAGED_TAG: u8 = b'w';
+
 /// Tag of the rows the keyspace keeps for itself.
 pub(crate) const KEYSPACE_TAG: u8 = b'k';
 

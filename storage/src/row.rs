@@ -16,6 +16,9 @@ use crate::collections::PAGE_BYTES;
 /// cheaper to copy, and then does not keep the row in memory.
 const SHARED_BYTES_MIN: usize = 2048;
 
+/// A longer value is copied directly into its row.
+const BUFFERED_BYTES_MAX: usize = 1 << 20;
+
 /// What a processor fetches from memory at once.
 pub(crate) const LINE_BYTES: usize = 64;
 
@@ -57,10 +60,28 @@ impl Row {
 
     /// The same, from separate parts.
     pub fn of(key: &[u8], value: &[u8]) -> Self {
+        if value.len() > BUFFERED_BYTES_MAX {
+            return Self::concat(key, &[value]);
+        }
         let mut bytes = Vec::with_capacity(key.len() + value.len());
         bytes.extend_from_slice(key);
         bytes.extend_from_slice(value);
         Self::new(&bytes, key.len())
+    }
+
+    /// A large row, built without a temporary copy.
+    pub fn concat(key: &[u8], value: &[&[u8]]) -> Self {
+        let shape = Shape { key_len: key.len() as u32, is_present: true };
+        let parts = || std::iter::once(&key).chain(value);
+        let zeros = std::iter::repeat_n(0, parts().map(|part| part.len()).sum());
+        let mut row = ThinArc::from_header_and_iter(shape, zeros);
+        row.with_arc_mut(|row| {
+            let mut rest = Arc::get_mut(row).expect("the row is new").slice_mut();
+            for part in parts() {
+                rest.split_off_mut(..part.len()).expect("it was measured").copy_from_slice(part);
+            }
+        });
+        Self(row)
     }
 
     /// The absence of a row.

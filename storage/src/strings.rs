@@ -10,6 +10,7 @@ use bytes::Bytes;
 
 use crate::error::{Error, Result};
 use crate::header::{Body, Encoding, Entry, Header, Kind};
+use crate::json::Branch;
 use crate::keys::{behind, cost_in_row};
 use crate::layout::{CHUNK_BYTES, Home, slot_in};
 use crate::row::{Column, Row};
@@ -21,6 +22,8 @@ use crate::{Millis, STRING_BYTES_MAX};
 pub(crate) const CHUNK: u64 = CHUNK_BYTES as u64;
 /// What is read at once of a string that may be too long to be held.
 const PIECE_BYTES: usize = 8 * CHUNK_BYTES;
+/// Fetching a byte of a piece and looking at it.
+const PIECE_BYTE_STEPS: u64 = 2;
 /// A read of more chunks than this does not push other rows out of the cache.
 const CACHED_CHUNKS_MAX: u64 = 4;
 
@@ -34,6 +37,9 @@ impl View<'_> {
     #[inline]
     pub fn whole_blob(&self, key: &[u8], kind: Kind) -> Result<Option<Bytes>> {
         let Some((row, entry)) = self.entry_of_kind(key, kind)? else { return Ok(None) };
+        if let Some((root, _)) = Branch::root(&row, &entry)? {
+            return root.text(self).map(Some);
+        }
         self.steps().hold(entry.header.size)?;
         match entry.body {
             Body::Inline(offset) => Ok(Some(row.value_from(offset))),
@@ -136,7 +142,9 @@ impl LongString<'_> {
     }
 
     fn piece(&self, range: Range<u64>) -> Result<Bytes> {
-        self.view.steps().spend(steps::read(range.end - range.start))?;
+        let (steps, bytes) = (self.view.steps(), range.end - range.start);
+        steps.spend(steps::read(bytes))?;
+        steps.spend_by_rule(steps.rate(0, PIECE_BYTE_STEPS * bytes))?;
         match self.entry.body {
             Body::Inline(offset) => {
                 let value = self.row.value_from(offset);
@@ -262,12 +270,13 @@ impl Txn<'_> {
     /// Writes all bytes of a string or a blob.
     #[inline]
     pub(crate) fn put_whole(&mut self, found: &Found, header: Header, value: &[u8]) {
-        if value.len() <= self.core.options.inline_bytes_max {
+        if self.stores_inline(found, value.len()) {
             let entry = Entry { header, body: Body::Inline(0) };
             self.put(found, entry, |out| out.extend_from_slice(value));
             return;
         }
         let home = self.new_home(found);
+        self.charge_chunks(&header, &home, 0..header.size);
         for (number, chunk) in (0..).zip(value.chunks(CHUNK_BYTES)) {
             self.put_row(Column::Chunks, Row::of(&home.row(number), chunk));
         }
@@ -296,7 +305,7 @@ impl Txn<'_> {
     ) -> Result<()> {
         let home = match found.entry().and_then(|entry| entry.body.home()) {
             Some(home) => home,
-            None if header.size <= self.core.options.inline_bytes_max as u64 => {
+            None if self.stores_inline(found, header.size as usize) => {
                 self.put(found, Entry { header, body: Body::Inline(0) }, |out| {
                     let start = out.len();
                     out.extend_from_slice(behind(found));
@@ -314,6 +323,7 @@ impl Txn<'_> {
             }
         };
         for (offset, bytes) in parts {
+            self.charge_chunks(&header, &home, offset..offset + bytes.len() as u64);
             self.write_chunks(&home, offset, bytes)?;
         }
         self.put(found, Entry { header, body: Body::Rows(home, 0) }, |_| ());

@@ -3,6 +3,11 @@
 use super::live::Live;
 use std::time::Duration;
 
+/// What a write may contain in addition to one argument of the maximum size.
+const WRITE_OVERHEAD_BYTES: usize = 1 << 20;
+/// Memory for the bookkeeping of one decoded argument.
+const ARGUMENT_BYTES: usize = 48;
+
 impl Live {
     /// Connections at a time.
     pub fn maxclients(&self) -> usize {
@@ -43,13 +48,47 @@ impl Live {
         (timeout.0 > 0).then(|| timeout.duration())
     }
 
+    /// The maximum size of a write or transaction, depending on whether the feature level allows fragments.
+    #[doc(hidden)]
+    pub fn write_bytes_max(&self, has_fragments: bool) -> usize {
+        let config = self.now();
+        let entry = config.raft.entry_bytes_max.as_usize();
+        if has_fragments && !self.has_explicit_entry_limit() {
+            entry.max(config.server.bulk_bytes_max.as_usize() + WRITE_OVERHEAD_BYTES)
+        } else {
+            entry
+        }
+    }
+
+    /// Fails if a write exceeds [`Self::write_bytes_max`].
+    #[doc(hidden)]
+    pub fn check_write_size(
+        &self,
+        has_fragments: bool,
+        bytes: usize,
+    ) -> Result<(), resp::ReplyError> {
+        let limit = self.write_bytes_max(has_fragments);
+        let remedy = match has_fragments {
+            _ if bytes <= limit => return Ok(()),
+            _ if self.has_explicit_entry_limit() => "raise raft.entry_bytes_max",
+            true => "raise proto-max-bulk-len (at most 512mb)",
+            false => "finalize the upgrade, until which raft.entry_bytes_max applies",
+        };
+        Err(resp::ReplyError::Raw(format!(
+            "ERR the request is too large for the log: the limit is {limit} bytes; split it or {remedy}"
+        )))
+    }
+
     /// What a request may be.
     pub fn resp_limits(&self) -> resp::Limits {
         let config = self.now();
+        let (bulk_bytes_max, defaults) =
+            (config.server.bulk_bytes_max.as_usize(), resp::Limits::default());
         resp::Limits {
-            bulk_bytes_max: config.server.bulk_bytes_max.as_usize(),
+            bulk_bytes_max,
+            args_max: defaults.args_max.max(bulk_bytes_max / ARGUMENT_BYTES),
             request_bytes_max: config.server.query_buffer_bytes_max.as_usize(),
-            ..resp::Limits::default()
+            ..defaults
         }
     }
 }

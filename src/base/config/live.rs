@@ -24,6 +24,7 @@ struct Shared {
     sources: Mutex<SourcesKept>,
     changed: watch::Sender<()>,
     memory: Option<Memory>,
+    has_explicit_entry_limit: bool,
 }
 
 struct SourcesKept {
@@ -89,6 +90,9 @@ pub fn matching(
 impl Live {
     /// Takes over what was loaded.
     pub fn new(loaded: Loaded) -> Live {
+        let has_explicit_entry_limit = SETTINGS.iter().zip(&loaded.origins).any(|(row, origin)| {
+            row.key == "entry_bytes_max" && !matches!(origin, Origin::Default | Origin::Machine(_))
+        });
         let sources = SourcesKept {
             origins: loaded.origins,
             file: loaded.file,
@@ -100,6 +104,7 @@ impl Live {
             sources: Mutex::new(sources),
             changed: watch::Sender::new(()),
             memory: loaded.memory,
+            has_explicit_entry_limit,
         }))
     }
 
@@ -116,6 +121,11 @@ impl Live {
     /// The memory that this process may have, if that is known.
     pub fn memory(&self) -> Option<&Memory> {
         self.0.memory.as_ref()
+    }
+
+    /// Whether the operator has set `raft.entry_bytes_max`.
+    pub(super) fn has_explicit_entry_limit(&self) -> bool {
+        self.0.has_explicit_entry_limit
     }
 
     /// Is marked as changed by every `CONFIG SET` that changed something, and by every reload.

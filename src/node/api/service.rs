@@ -21,7 +21,7 @@ use super::{backend, orders};
 use crate::maintenance::verify;
 use crate::membership::changes;
 use talus_admin::{Action, DigestView, Done, Refusal, refusal::Code};
-use talus_replication::router::{ForwardStream, serve_forward};
+use talus_replication::router::{ForwardStream, in_pieces, serve_forward};
 use talus_replication::threads::Place;
 use talus_server::{MonitorStream, Replica, Server, serve_monitor, shards};
 
@@ -61,7 +61,8 @@ impl Cluster for ClusterService {
         let shards = self.server.shards.load_full();
         let router = shards.system.router.clone();
         let find = move |shard| shards.replica(shard).map(|replica| replica.packer.clone());
-        Ok(Response::new(serve_forward(&router, find, request.into_inner())))
+        let (headers, _, batches) = request.into_parts();
+        Ok(Response::new(in_pieces(&headers, serve_forward(&router, find, batches))))
     }
 
     async fn read(&self, request: Request<ReadRequest>) -> Answer<ReadReply> {

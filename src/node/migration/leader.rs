@@ -63,6 +63,22 @@ fn due(replica: &Replica) -> Option<(Plan, Progress)> {
     led(replica).filter(|(_, progress)| !progress.has_stopped())
 }
 
+fn has_fragments(replica: &Replica) -> bool {
+    replica.level() >= talus_commands::COMPATIBILITY_LEVEL
+}
+
+fn limits(live: &talus_base::config::Live, replica: &Replica) -> follow::Limits {
+    let config = live.now();
+    follow::Limits {
+        level: replica.level(),
+        steps: config.limits.request_steps_max,
+        memory: config.limits.request_memory_max.0,
+        disk_reads: config.limits.request_disk_reads_max,
+        string_bytes: config.server.bulk_bytes_max.0,
+        unit_bytes: live.write_bytes_max(has_fragments(replica)),
+    }
+}
+
 /// Returns why replication has failed, unless leadership or the migration has ended.
 async fn follow_while_due(
     server: &Arc<Server>,
@@ -72,12 +88,18 @@ async fn follow_while_due(
 ) -> Option<io::Error> {
     // The threads stop when this function drops `running`.
     let (id, running) = (progress.id, Arc::new(()));
-    let (config, log_time) = (server.config.config(), replica.current.load().log_time());
+    let log_time = replica.current.load().log_time();
     let (weak, wanted) = (Arc::downgrade(&replica), Arc::downgrade(&running));
+    let live = server.config.clone();
     let (server, runtime) = (Arc::downgrade(server), Handle::current());
     let mut ended = beside(move || {
-        let propose = |request| match weak.upgrade() {
-            Some(replica) => block_on(replica.carry_out(request)),
+        let propose = |request: resp::Request| match weak.upgrade() {
+            Some(replica) => match live
+                .check_write_size(has_fragments(&replica), request.iter().map(|it| it.len()).sum())
+            {
+                Ok(()) => block_on(replica.carry_out(request)),
+                Err(error) => error.into(),
+            },
             None => talus_replication::router::uncertain().into(),
         };
         let source = || {
@@ -98,8 +120,7 @@ async fn follow_while_due(
             source: &source,
             store: &store,
             log_time,
-            string_bytes_max: config.server.bulk_bytes_max.0,
-            unit_bytes_max: config.raft.entry_bytes_max.as_usize(),
+            limits: &|| weak.upgrade().map(|it| limits(&live, &it)).unwrap_or_default(),
         };
         follow::follow(&node, &plan, progress)
     });

@@ -67,6 +67,7 @@ pub fn copy_within(
         sessions::forget_all(&mut txn)?;
         shard::replace_common(&mut txn, common)?;
     }
+    super::uploads::discard_all(&mut txn)?;
     level::rise(&mut txn, bounds.level_min)?;
     copy.commit(txn, record.clone()).map_err(fault)?;
     if let Some(time_ms) = bounds.time_ms_max.filter(|it| *it < copy.log_time()) {

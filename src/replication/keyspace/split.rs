@@ -111,6 +111,7 @@ fn fill(parent: &Store, home: &Home, slots: Range<u16>, record: &Bytes) -> io::R
     txn.narrow(slots.clone());
     // A node counts its batches from 1 in each shard.
     sessions::forget_all(&mut txn)?;
+    super::uploads::discard_all(&mut txn)?;
     if Mutant::RetryAgainInChild.is_on() {
         sessions::delete_rows(&mut txn, client_sessions::ANSWERS)?;
     }

@@ -16,8 +16,8 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::transport::Channel;
 
-use super::Inner;
 use super::outbox::{Shipment, Verdict};
+use super::{Inner, pieces};
 use talus_base::telemetry::traces::Parent;
 
 /// So many traces of one batch go on at the leader.
@@ -95,11 +95,14 @@ async fn relay(
     let mut client = ClusterClient::new(channel)
         .max_decoding_message_size(usize::MAX)
         .max_encoding_message_size(usize::MAX);
-    let mut replies = client.forward(outgoing).await?.into_inner();
+    let mut replies = client.forward(pieces::request(outgoing)).await?.into_inner();
+    let mut received = pieces::Pieces::default();
     while let Some(reply) = replies.message().await? {
         let Some(router) = router.upgrade() else { return Ok(()) };
-        let sequence = reply.sequence;
-        router.complete(sequence, epoch, verdict_of(reply));
+        match received.join(reply) {
+            Some(reply) => router.complete(reply.sequence, epoch, verdict_of(reply)),
+            None => router.context.system.progress().note_leader(router.context.shard),
+        }
     }
     Ok(())
 }

@@ -70,6 +70,9 @@ impl Allocator {
 
     /// Has it give freed pages back when their time is over. By itself it does so only while it is used.
     pub fn tend_when_idle() {
+        // jemalloc's arena for allocations of 8 MiB and more returns freed pages immediately only if it is created
+        // before the background thread. Otherwise the successive copies of a large value would add up.
+        drop(std::hint::black_box(Vec::<u8>::with_capacity(16 << 20)));
         // Where it has no threads for that, MEMORY PURGE does it.
         let _ = max_background_threads::write(1).and_then(|()| background_thread::write(true));
     }

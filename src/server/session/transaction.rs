@@ -73,7 +73,10 @@ impl Transaction {
         }
         let bytes = self.bytes + bytes_of(&request);
         if bytes > bytes_max {
-            return Err(ReplyError::Raw("ERR the transaction is too large for the log".into()));
+            return Err(ReplyError::Raw(format!(
+                "ERR the transaction is too large for the log: the limit is {bytes_max} bytes; split it, or raise \
+                 raft.entry_bytes_max if that is set and otherwise proto-max-bulk-len"
+            )));
         }
         self.bytes = bytes;
         self.queue.push((command, request));

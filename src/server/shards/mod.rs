@@ -14,6 +14,7 @@
 
 mod dispatch;
 mod jobs;
+mod large;
 pub mod map;
 mod relay;
 mod remote;

@@ -6,16 +6,19 @@
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 mod budgets;
+mod charges;
 mod format1;
 mod level;
+mod limits;
 mod log;
 mod replica;
 mod sessions;
+mod uploads;
 
 use proptest::prelude::*;
 
 use super::Keyspace;
-use log::{log, log_of_sessions, log_with_backlog};
+use log::{log, log_of_sessions, log_with_backlog, log_with_limits};
 use raft::StateMachine;
 use replica::{History, Replica, decode_applied, directory, events};
 use sessions::Sessions;
@@ -32,7 +35,7 @@ proptest! {
 
     #[test]
     fn batchings_drains_and_crashes_do_not_show(
-        drafts in prop_oneof![log(50), log_with_backlog(50)],
+        drafts in prop_oneof![log(50), log_with_backlog(50), log_with_limits(50)],
         events in events(),
     ) {
         let history = History::write(&drafts, |_, _| ());
@@ -41,7 +44,7 @@ proptest! {
 
     #[test]
     fn an_installed_checkpoint_goes_on_alike(
-        drafts in prop_oneof![log(50), log_with_backlog(50)],
+        drafts in prop_oneof![log(50), log_with_backlog(50), log_with_limits(50)],
         (before, during, own) in (0..30_usize, 0..5_usize, 0..30_usize),
         events in events(),
     ) {
