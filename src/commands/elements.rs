@@ -181,8 +181,12 @@ pub(super) fn sample(
     answer: impl FnOnce(Vec<u64>) -> Result<Reply>,
 ) -> Result<Reply> {
     let sample = || answer(choose(view.steps(), len, count, seed)?);
-    let is_large = count < 0 && count.unsigned_abs() > CHOICES_MAX;
-    if is_large { crate::within_read_budget(view, sample) } else { sample() }
+    if count >= 0 || count.unsigned_abs() <= CHOICES_MAX {
+        return sample();
+    }
+    // A short read has no memory limit to go by, so it restarts as a long one.
+    view.steps().spend_here(u64::MAX)?;
+    crate::within_read_budget(view, sample)
 }
 
 /// How many elements can be chosen with repetition.

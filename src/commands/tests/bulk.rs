@@ -242,3 +242,16 @@ fn memory_counts_what_is_kept() {
         assert_eq!(keyspace.ask(line), Reply::Integer(200), "a refused request changes nothing");
     }
 }
+
+#[test]
+fn a_large_sample_leaves_the_short_read_path_instead_of_failing() {
+    let mut keyspace = at_level(5);
+    keyspace.ask("SADD s a");
+    keyspace.commit(|txn| {
+        let request = words("SRANDMEMBER s -1100000");
+        txn.steps().allow(1_000_000);
+        assert!(crate::read(&txn.view(), &request, 1).is_err() && txn.steps().is_cut_short());
+        txn.steps().allow(u64::MAX);
+        Ok(Reply::OK)
+    });
+}
