@@ -512,6 +512,10 @@ impl Wire {
 
     /// Gives back what is not needed, and makes room for what is read next.
     fn settle(&mut self) {
+        // The few bytes of capacity behind a large reply keep its whole allocation alive.
+        if self.output.is_empty() && self.output.try_reclaim(16 * WRITE_BYTES) {
+            self.output = BytesMut::new();
+        }
         for buffer in [&mut self.input, &mut self.output] {
             if buffer.is_empty() && buffer.capacity() > KEEP_BYTES {
                 *buffer = BytesMut::new();
