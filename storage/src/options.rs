@@ -27,8 +27,10 @@ const FILTER_OF_KEYS_BYTES_MAX: usize = 8 * MIB;
 /// Index and filter of a file that is full of small rows.
 const FILTER_BYTES_MAX: usize = MIB;
 
-/// Table files that one store keeps open at most.
+/// Default limit of table files that one store keeps open.
 pub const OPEN_FILES_MAX: usize = 512;
+/// With fewer open files, one lookup through all levels would close files that the next one needs.
+const OPEN_FILES_MIN: usize = 32;
 
 /// No node may keep longer strings in the rows of their keys: requests are charged as if all did up to here.
 pub const INLINE_BYTES_MAX: u64 = 64 << 10;
@@ -103,6 +105,8 @@ pub struct Shared {
     stores: Arc<AtomicU32>,
     open: Arc<AtomicU32>,
     budget: Budget,
+    open_files_per_store: usize,
+    open_files_total: usize,
 }
 
 /// One of the stores that share a budget.
@@ -145,11 +149,6 @@ impl Budget {
         let blocks = (memory_bytes - memtables - 6 * dirty - filter) / 3;
         Self { dirty, rows: 2 * blocks, blocks, memtables, filter }
     }
-
-    /// Whether the indexes and filters of all open files may stay in memory for good.
-    pub(crate) fn holds_all_filters(&self) -> bool {
-        self.blocks >= OPEN_FILES_MAX * FILTER_BYTES_MAX
-    }
 }
 
 impl Shared {
@@ -172,6 +171,8 @@ impl Shared {
             stores: Arc::default(),
             open: Arc::default(),
             budget,
+            open_files_per_store: OPEN_FILES_MAX,
+            open_files_total: usize::MAX,
         }
     }
 
@@ -179,6 +180,23 @@ impl Shared {
     #[must_use]
     pub fn with_usage_of(self, keys: usize, now: Millis) -> Self {
         Self { usage: Arc::new(UsageTable::new(keys, now)), ..self }
+    }
+
+    /// Limits the open table files of each store, and of all stores together.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_open_files(self, per_store: usize, total: usize) -> Self {
+        Self { open_files_per_store: per_store, open_files_total: total, ..self }
+    }
+
+    /// How many table files each of `stores` stores may keep open.
+    pub(crate) fn open_files(&self, stores: usize) -> usize {
+        self.open_files_per_store.min(self.open_files_total / stores).max(OPEN_FILES_MIN)
+    }
+
+    /// Whether the block cache can pin the indexes and filters of all open files of `stores` stores.
+    pub(crate) fn holds_all_filters(&self, stores: usize) -> bool {
+        self.budget.blocks / stores >= self.open_files(stores) * FILTER_BYTES_MAX
     }
 
     /// For a store that is open only for a moment: at its end it would look for its rows among those of all others.
@@ -201,5 +219,33 @@ impl Shared {
     /// A number no other store or lineage of this node has had.
     pub(crate) fn next_store(&self) -> u32 {
         self.stores.fetch_add(1, Ordering::Relaxed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn shared() -> Shared {
+        Shared::of(Budget { blocks: 1024 * MIB, ..Budget::divide(8 * MIB) })
+    }
+
+    #[test]
+    fn filters_are_pinned_only_if_those_of_all_stores_fit() {
+        let shared = shared();
+        assert_eq!(
+            [1, 2, 3, 64].map(|it| shared.holds_all_filters(it)),
+            [true, true, false, false]
+        );
+        assert!(!shared.with_open_files(2000, usize::MAX).holds_all_filters(1));
+    }
+
+    #[test]
+    fn stores_share_the_limit_of_open_files() {
+        let shared = shared().with_open_files(2000, 6400);
+        assert_eq!(
+            [1, 3, 4, 100, 1000].map(|it| shared.open_files(it)),
+            [2000, 2000, 1600, 64, 32]
+        );
     }
 }

@@ -27,7 +27,7 @@ use crate::collections;
 use crate::error::{Error, Result, damaged};
 use crate::garbage::{DeadSpaces, DropDeadSpaces};
 use crate::layout::{FORMAT, FORMAT_KEY, ROOT_KEY};
-use crate::options::{MIB, OPEN_FILES_MAX, Options, Shared};
+use crate::options::{MIB, Options, Shared};
 use crate::pace::Pace;
 use crate::row::Column;
 
@@ -191,6 +191,15 @@ impl Rocks {
         let mut reads = reads_of_much();
         reads.set_snapshot(snapshot);
         self.rows_by(reads, column, from, until)
+    }
+
+    /// An unpositioned iterator over `meta` before `end`, in a snapshot or the current state, with or without file I/O.
+    pub fn meta_rows(&self, at: Option<&Snapshot<'_>>, io: bool, end: &[u8]) -> DBRawIterator<'_> {
+        let mut reads = if io { ReadOptions::default() } else { reads_of_memory() };
+        reads.fill_cache(at.is_none());
+        at.into_iter().for_each(|snapshot| reads.set_snapshot(snapshot));
+        reads.set_iterate_upper_bound(end);
+        self.db.raw_iterator_cf_opt(self.family(Column::Meta), reads)
     }
 
     fn rows_by(
@@ -465,8 +474,9 @@ fn database(access: Access, options: &Options, shared: &Shared) -> rocksdb::Opti
     let piece_bytes = if options.is_loading { 1 << 20 } else { 64 << 10 };
     db.set_bytes_per_sync(piece_bytes);
     db.set_writable_file_max_buffer_size(piece_bytes);
+    let open_files = shared.open_files(options.stores) as i32;
     // A reader opens all files at once, for a writer that comes later may remove them.
-    db.set_max_open_files(if access == Access::Read { -1 } else { OPEN_FILES_MAX as i32 });
+    db.set_max_open_files(if access == Access::Read { -1 } else { open_files });
     if access != Access::Create {
         db.set_max_file_opening_threads(1);
     }
@@ -506,7 +516,7 @@ fn family(
     // To find one row a whole block is unpacked, so that must be cheap where rows are read one at a time.
     let is_read_by_row = name == Column::Meta.name() || has_pages;
     let block_bytes = if is_read_by_row { 4 << 10 } else { 8 << 10 };
-    family.set_block_based_table_factory(&blocks(shared, block_bytes));
+    family.set_block_based_table_factory(&blocks(options, shared, block_bytes));
     let memtable_bytes = options.memtable_bytes_within(shared.budget());
     family.set_write_buffer_size(memtable_bytes);
     // The first block is taken at once, and the more stores there are, the more of them are idle.
@@ -558,7 +568,7 @@ fn let_files_pile_up(family: &mut rocksdb::Options, file_bytes: usize) {
     family.set_memtable_prefix_bloom_ratio(0.0);
 }
 
-fn blocks(shared: &Shared, bytes: usize) -> BlockBasedOptions {
+fn blocks(options: &Options, shared: &Shared, bytes: usize) -> BlockBasedOptions {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(&shared.blocks);
     blocks.set_block_size(bytes);
@@ -567,7 +577,7 @@ fn blocks(shared: &Shared, bytes: usize) -> BlockBasedOptions {
     blocks.set_optimize_filters_for_memory(true);
     blocks.set_cache_index_and_filter_blocks(true);
     blocks.set_cache_index_and_filter_blocks_with_high_priority(true);
-    if shared.budget().holds_all_filters() {
+    if shared.holds_all_filters(options.stores) {
         // A lookup that a filter answers must not have to look for the filter first.
         blocks.set_unpartitioned_pinning_tier(BlockBasedTablePinningTier::All);
     } else {

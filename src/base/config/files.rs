@@ -22,8 +22,9 @@ impl Config {
         let log_bytes = 2 * (raft.snapshot_log_bytes.0 + raft.log_keep_bytes.0);
         let log_files = log_bytes.div_ceil(raft.log_segment_bytes.0);
         // A backup is opened as a store, too.
-        let stores = if self.backup.location.is_empty() { 1 } else { 2 };
-        let data_files = stores * storage::OPEN_FILES_MAX as u64;
+        let backup_files =
+            if self.backup.location.is_empty() { 0 } else { storage::OPEN_FILES_MAX };
+        let data_files = u64::from(self.storage.open_files_max) + backup_files as u64;
         let handshakes = (self.tls_bindings().len() * HANDSHAKES_MAX) as u64;
         log_files + data_files + handshakes + u64::from(self.admin.connections_max) + SUNDRY
     }
@@ -36,11 +37,19 @@ impl Config {
         let limit = raise_limit(own + u64::from(clients));
         u32::try_from(limit.saturating_sub(own)).map_or(clients, |fit| fit.min(clients))
     }
+
+    /// The open files that the hard limit leaves for the stores of all shards.
+    #[doc(hidden)]
+    pub fn files_for_stores(&self) -> usize {
+        let hard_limit = getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX);
+        let others = self.own_files() - u64::from(self.storage.open_files_max);
+        hard_limit.saturating_sub(others + u64::from(self.server.clients_max)) as usize
+    }
 }
 
 /// Raises the limit of a node that has so many stores more, as far as that is allowed.
 pub fn provide_for_stores(config: &Config, stores: usize) {
-    let more = (stores * storage::OPEN_FILES_MAX) as u64;
+    let more = stores as u64 * u64::from(config.storage.open_files_max);
     raise_limit(config.own_files() + u64::from(config.server.clients_max) + more);
 }
 
