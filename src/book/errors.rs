@@ -24,24 +24,25 @@ pub const OF_THE_CLUSTER: &[Kind] = &[
     Kind {
         code: "UNCERTAIN",
         meaning: "The write was submitted to the Raft log, but its outcome is unknown. No result arrived within \
-            `raft.write_timeout_ms`, the replies were too large to retain across a leader change (more than 16 \
+            `raft.write_timeout_ms` (or `raft.busy_timeout_ms` behind a long write), \
+            the replies were too large to retain across a leader change (more than 16 \
             MiB per batch of writes), or a cross-shard write succeeded in only some shards.",
         written: "**Unknown.** The write may also be applied later.",
         advice: "Read the affected keys before you retry. A [numbered write](clients.md#retries-that-apply-once) \
             is safe to retry.",
     },
-    refusal("CLUSTERDOWN", "No leader has a quorum, no leader confirmed a read within `raft.read_timeout_ms`, or \
-            this node is out of service. The message gives the cause.",
+    refusal("CLUSTERDOWN", "No leader has a quorum, no leader confirmed a read within `raft.read_timeout_ms`, a \
+            request timed out behind a long write, or this node is out of service. The message gives the cause.",
         "Retry, on another node if possible. If the error persists, see [Troubleshooting](troubleshoot.md)."),
     refusal("BUSY", "The queue or buffer that the message names is full, a script has run for longer than \
             `limits.script_busy_ms`, or too many authentication attempts from this address have failed.",
         "Reduce the request rate, and retry with backoff."),
     refusal("MISCONF", "The disk is full. Reads and deletions still work.",
         "Delete keys or [free disk space](troubleshoot.md#a-disk-is-full)."),
-    refusal("OOM", "The data size exceeds `storage.data_bytes_max`, or the stored scripts or functions have \
+    refusal("OOM", "The data size exceeds `storage.data_bytes_max`, or the function libraries have \
             reached their size limit.",
-        "Delete keys, raise the setting or [enable eviction](tune.md#use-it-as-a-cache). For scripts and \
-            functions, delete those that you no longer use."),
+        "Delete keys, raise the setting or [enable eviction](tune.md#use-it-as-a-cache). Delete the \
+            libraries that you no longer use."),
     refusal("NOREPLICAS", "Fewer than `raft.replicas_min` members have responded to the leader recently.",
         "[Restart or replace the unreachable members](lose-a-node.md), or lower the setting."),
     refusal("READONLY", "A [live migration](migrate.md) is in progress.",

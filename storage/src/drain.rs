@@ -256,8 +256,13 @@ impl Core {
         }
         self.let_go();
         let frozen = Arc::into_inner(frozen).expect("readers borrow frozen rows, none keeps them");
+        let is_huge = frozen.dirty.bytes > self.options.memtable_bytes;
         **spare = frozen.dirty;
         spare.clear();
+        if is_huge {
+            // RocksDB flushes a full memtable only at the next write, which an idle store does not make.
+            self.with_room(|| self.rocks.writable()?.write(WriteBatch::default()))?;
+        }
         Ok(())
     }
 

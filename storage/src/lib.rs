@@ -26,6 +26,7 @@
 
 mod ahead;
 mod backlog;
+mod batches;
 mod blob;
 mod cache;
 mod calls;
@@ -33,6 +34,7 @@ mod checkpoint;
 mod collect;
 mod collections;
 mod core;
+mod cursors;
 mod dead;
 mod digest;
 mod drain;
@@ -56,28 +58,38 @@ mod ordered;
 mod overlay;
 mod pace;
 mod prefetch;
+mod publish;
+mod read_state;
+mod retained;
 mod rocks;
 mod room;
 mod root;
 mod row;
+mod sample;
 mod scan;
 mod share;
 mod slot;
 mod slots;
 mod snapshot;
+mod sorted;
+mod staging;
 mod stats;
 mod steps;
 mod store;
+mod stored_keys;
 mod strings;
 mod suspend;
 mod table;
 mod touched;
 mod txn;
 mod usage;
+mod vacant;
 mod view;
+mod walk;
 
 pub use ahead::Lookup;
 pub use backlog::{After, Backlog, Record};
+pub use batches::BATCHED_KEYS_MIN;
 pub use blob::Blob;
 pub use cache::CacheStats;
 pub use calls::Calls;
@@ -86,6 +98,8 @@ pub use collections::{
     Consumer, Fields, Group, Hash, HashMut, List, ListMut, Pending, Set, SetMut, SortedSet,
     SortedSetMut, Stream, StreamFacts, StreamId, StreamMut,
 };
+#[doc(hidden)]
+pub use collections::{FieldEdit, FieldState};
 pub use digest::{Digest, Digester};
 pub use effects::{Effect, ExpiredField};
 pub use engine::{EngineStats, Level};
@@ -101,13 +115,19 @@ pub use scan::{Walk, cursor_of_slot, slot_of_cursor};
 pub use slot::{SLOTS, slot_of, slots_between};
 pub use snapshot::Snapshot;
 pub use stats::{DbStats, Stats};
-pub use steps::{RowInFile, Steps};
+pub use steps::{Quota, Resource, RowInFile, Steps};
 pub use store::Store;
 pub use strings::LongString;
 pub use touched::{Change, EXPIRED, Message, Touched};
 pub use txn::{Restrictions, Savepoint, Txn, TxnRng};
 pub use usage::Usage;
 pub use view::{Lookups, Misses, View};
+
+/// Large JSON documents.
+#[doc(hidden)]
+pub mod json {
+    pub use crate::collections::document::{Branch, BranchMut, Child, Node, Shape, is_large};
+}
 
 /// Milliseconds since 1970, or a span of them.
 pub type Millis = u64;

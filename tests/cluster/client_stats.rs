@@ -50,9 +50,9 @@ fn expired_fields_and_evicted_scripts_are_counted() {
     cluster.wait_for("the sweep", |_| {
         node.say("DBSIZE") == "1" && node.number("expired_subkeys") == 5
     });
-    // The cache holds 2 MiB, which is 20 of these scripts.
-    for number in 0..23 {
-        let script = format!("return {number}, '{}'", " ".repeat(100_000));
+    // The cache holds 500 scripts of this size.
+    for number in 0..503 {
+        let script = format!("return {number}, '{}'", " ".repeat(4000));
         assert!(!node.ask(&["EVAL", &script, "0"]).is_error());
     }
     assert_eq!(node.number("evicted_scripts"), 3);

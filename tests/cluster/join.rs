@@ -33,7 +33,7 @@ fn member_ids(node: &Node) -> Vec<u64> {
 
 /// A request from a node that is not there.
 fn request(id: u64, cluster: &Bytes) -> JoinRequest {
-    let address = |port: u16| format!("192.0.2.1:{port}");
+    let address = |port: u16| format!("127.0.0.1:{port}");
     let info =
         NodeInfo { resp: address(1), rpc: address(2), http: address(3), ..NodeInfo::default() };
     JoinRequest {

@@ -113,12 +113,14 @@ pub(super) fn churn(mut seat: Seat<'_>, seed: u64, over: &AtomicBool) -> Result<
     Ok(())
 }
 
-/// Reads every key through one node. The digests show that the other replicas are equal.
+/// Reads every key on every node.
 pub(super) fn verify(cluster: &Cluster, addresses: &Addresses) -> Result<Finding, String> {
-    let mut seat = Seat::pinned(addresses, 1);
-    for batch in 0..BATCHES {
-        let reply = retry_for(RETRY_TIMEOUT, || read(&mut seat, batch));
-        compare(1, batch, reply.map_err(|why| format!("cannot read the data: {why}"))?)?;
+    for node in 1..=addresses.nodes() {
+        let mut seat = Seat::pinned(addresses, node);
+        for batch in 0..BATCHES {
+            let reply = retry_for(RETRY_TIMEOUT, || read(&mut seat, batch));
+            compare(node, batch, reply.map_err(|why| format!("cannot read the data: {why}"))?)?;
+        }
     }
     let bytes = cluster.metric(1, "talus_store_file_bytes").map_err(|why| why.to_string())?;
     let summary = format!("{} keys are intact, {:.0} MB in files", BATCHES * BATCH, bytes / 1e6);

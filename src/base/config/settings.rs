@@ -56,7 +56,8 @@ settings! {
         idle_timeout_s: Seconds = "0" .redis("timeout").within(0, 2_147_483_647).live();
         /// Idle time after which TCP keepalive probes check for a dead client; 0 disables them.
         keepalive_s: Seconds = "300" .redis("tcp-keepalive").within(0, 2_147_483_647).live();
-        /// Maximum size of a request argument, and therefore of a string value.
+        /// Maximum size of a request argument. A write or transaction can be 1 MiB larger; see also
+        /// `raft.entry_bytes_max`.
         bulk_bytes_max: Bytes = "512mb" .redis("proto-max-bulk-len").within(MB, 512 * MB).share(16).live();
         /// Maximum size of a client's unprocessed input. A client that exceeds it is disconnected.
         query_buffer_bytes_max: Bytes = "1gb" .redis("client-query-buffer-limit").within(MB, 1024 * GB).share(8).live();
@@ -171,20 +172,26 @@ settings! {
         election_timeout_max_ms: Millis = "800" .within(100, 600_000);
         /// Maximum size of a batch of writes that is forwarded to the leader or stored in one log entry.
         batch_bytes_max: Bytes = "1mb" .within(4 * KB, 64 * MB);
-        /// Maximum size of a single write, regardless of `server.bulk_bytes_max`.
+        /// Maximum size of a log entry. Large writes are replicated in fragments, so it limits a write or
+        /// transaction only if it is set explicitly, or below feature level 5.
         entry_bytes_max: Bytes = "64mb" .within(MB, ENTRY_BYTES_MAX).share(32);
         /// Maximum number of log entries that are proposed but not yet applied.
         inflight_entries_max: u32 = "16" .within(1, 4096);
         /// Maximum number of this node's write batches that await the leader's reply.
         inflight_batches_max: u32 = "4" .within(1, 255);
-        /// A write that is not applied within this time returns `-UNCERTAIN`.
+        /// Maximum time that a request waits while its shard makes progress on long writes. It extends
+        /// `write_timeout_ms` and `read_timeout_ms` unless they are set explicitly; 0 disables the extension.
+        busy_timeout_ms: Millis = "600000" .within(0, 86_400_000).live();
+        /// A write that is not applied within this time returns `-UNCERTAIN`. Unless it is set explicitly,
+        /// the time counts from the last progress of a long write; see `busy_timeout_ms`.
         write_timeout_ms: Millis = "5000" .within(100, 600_000);
         /// Writes return `-NOREPLICAS` unless at least this many other members, including learners, have
         /// recently responded to the leader. Writes always need a quorum as well.
         replicas_min: u32 = "0" .redis("min-replicas-to-write").within(0, 2_147_483_647).live();
         /// Maximum age of a response that counts for `replicas_min`; 0 disables that check.
         replica_silence_max_s: Seconds = "10" .redis("min-replicas-max-lag").within(0, 2_147_483_647).live();
-        /// A read that a quorum does not confirm within this time returns `-CLUSTERDOWN`.
+        /// A read that a quorum does not confirm within this time returns `-CLUSTERDOWN`. If it is set
+        /// explicitly, it also limits the wait behind a long write; see `busy_timeout_ms`.
         read_timeout_ms: Millis = "3000" .within(100, 600_000);
         /// Maximum number of reads waiting for confirmation. Further reads return `-BUSY`.
         reads_max: u32 = "65536" .within(1, 16_777_216);
@@ -268,11 +275,14 @@ settings! {
         drain_after_ms: Millis = "5000" .within(10, 60_000);
         /// Size of one RocksDB memtable, which is flushed to one file. Reduced on nodes with many shards.
         memtable_bytes: Bytes = "32mb" .within(MB, 4 * GB);
+        /// Maximum number of SST files that each shard keeps open. A file holds about 32mb; reads from other
+        /// files reopen them. Shards get fewer if the hard limit on open files (`ulimit -Hn`) is too low.
+        open_files_max: u32 = "512" .within(32, 1_000_000);
         /// Strings up to this length are stored with their key. Longer strings are stored in chunks.
         inline_bytes_max: Bytes = "64kb" .within(64, storage::INLINE_BYTES_MAX);
-        /// Interval between sweeps for expired keys.
+        /// Interval between checks for expired keys. A sweep continues until none are left.
         sweep_interval_ms: Millis = "100" .within(10, 60_000).live();
-        /// Maximum number of expired keys removed in one batch.
+        /// Maximum number of expired keys and hash fields removed in one batch. Under heavy writes, several batches run together.
         sweep_keys_max: u32 = "1000" .within(1, 100_000).live();
         /// Number of 8-byte entries in the table of key access times and frequencies. Keys that share an
         /// entry appear less idle than they are. A table larger than the CPU cache adds a cache miss to each
@@ -347,11 +357,12 @@ settings! {
     }
     /// Resource limits shared by all clients.
     limits: Limits {
-        /// Maximum total size of requests waiting to be executed. Further requests return `-BUSY`.
+        /// Maximum size of the writes that this node queues for one shard. Further clients wait, and receive
+        /// `-BUSY` only if the queue stays full until their write times out.
         pending_bytes_max: Bytes = "256mb" .within(MB, 64 * GB).share(16);
         /// Memory limit for incoming requests, MULTI queues and unsent replies, excluding the first 256kb of
         /// each client. At the limit, a client that needs more waits and eventually receives `-BUSY`.
-        clients_bytes_max: Bytes = "512mb" .within(MB, 1024 * GB).share(8).live();
+        clients_bytes_max: Bytes = "1gb" .within(MB, 1024 * GB).share(8).live();
         /// Optional lower value for `clients_bytes_max`, in bytes or as a percentage of
         /// `storage.data_bytes_max`; 0 disables it.
         clients_portion: Portion = "0" .redis("maxmemory-clients").live();
@@ -363,18 +374,22 @@ settings! {
         tracked_keys_max: u64 = "1000000" .redis("tracking-table-max-keys").live();
         /// Memory limit for CLIENT TRACKING. Above it, the node invalidates some keys.
         tracked_bytes_max: Bytes = "128mb" .within(MB, 64 * GB).share(64).live();
-        /// Work budget for applying one write or transaction, which blocks other writes. A step is about one
-        /// nanosecond, and each written byte costs one step. A request that exceeds the budget fails as a
-        /// whole. The budget also limits SORT_RO, read-only scripts, and JSON and filter reads.
-        request_steps_max: u64 = "1000000000" .within(1_000_000, 1_000_000_000_000).share(8);
+        /// Work limit for one write, transaction or script, which blocks its shard. A step is about one
+        /// nanosecond. A request that exceeds a limit fails as a whole. Writes use the value on the shard's
+        /// leader; SORT_RO, read-only scripts, and JSON and filter reads use that of the node that runs them.
+        /// Below feature level 5, the default means 1000000000, and at most 1/8 of memory.
+        request_steps_max: u64 = "60000000000" .within(1_000_000, 1_000_000_000_000).live();
+        /// Memory limit for the same requests: changes, intermediate results, Lua data and replies. Written
+        /// data counts twice. A write may also use twice the size of its arguments. Needs feature level 5.
+        request_memory_max: Bytes = "2gb" .within(MB, 1024 * GB).share(4).live();
         /// When a read-only script runs longer than this, the node returns BUSY as Redis does, until SCRIPT
         /// KILL or until the script has used 60 times `request_steps_max`. With 0, other clients are still
         /// served.
         script_busy_ms: Millis = "0" .redis("busy-reply-threshold").live();
         /// Maximum estimated number of keys or collection pages that one write or transaction reads from disk
-        /// when the data exceeds memory. This many reads use its entire work budget. The default equals two
-        /// seconds at 0.1 ms per read.
-        request_disk_reads_max: u64 = "20000" .within(1000, 1_000_000_000).live();
+        /// when the data exceeds memory. The value on the shard's leader applies. Below feature level 5, the
+        /// default means 20000, and this many reads use the entire work budget.
+        request_disk_reads_max: u64 = "1000000" .within(1000, 1_000_000_000).live();
     }
     /// The server log and diagnostic logs.
     log: Log {

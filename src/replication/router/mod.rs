@@ -21,6 +21,7 @@ mod broadcast;
 mod link;
 mod outbox;
 mod packer;
+mod pieces;
 mod replies;
 mod request_limits;
 mod rounds;
@@ -50,6 +51,8 @@ use talus_base::telemetry::traces::Parent;
 pub use broadcast::Broadcast;
 pub use outbox::uncertain;
 pub use packer::{Hold, Packer, PackerLimits};
+#[doc(hidden)]
+pub use pieces::in_pieces;
 pub use replies::Awaited;
 #[doc(hidden)]
 pub use request_limits::RequestLimits;

@@ -53,6 +53,11 @@ impl Awaited {
         self.places.len()
     }
 
+    /// The memory of all replies to the hand-over so far.
+    pub(super) fn held_bytes(&self) -> usize {
+        self.all.replies.lock().iter().map(Reply::held_bytes).sum()
+    }
+
     /// Takes the first so many away, for another to give.
     #[must_use]
     pub fn split_to(&mut self, count: usize) -> Self {

@@ -115,7 +115,8 @@ impl Writer<'_, '_> {
         place: Place,
         new: Page<'_>,
     ) -> Result<()> {
-        if new.bytes_of(&(0..new.len)) > PAGE_BYTES {
+        let keeps_long = !place.is_there && place.leaf.bytes().len() > LONG_BYTES;
+        if keeps_long || new.bytes_of(&(0..new.len)) > PAGE_BYTES {
             return self.splice(tree, len, place.range(), new);
         }
         let (page, from) = (place.leaf.page(), place.at);
@@ -180,6 +181,10 @@ impl Writer<'_, '_> {
         let page = Page::new(row.value());
         if height == 0 {
             let (from, to) = (range.start as usize, range.end as usize);
+            let keeps_long = page.len == 1 && from == to && row.value().len() > LONG_BYTES;
+            if keeps_long && new.len > 0 && self.txn.steps().is_calibrated() {
+                return Ok(self.put_next_to(id, row.value(), from == 0, new, grows));
+            }
             let parts = [(page, 0..from), (new, 0..new.len), (page, to..page.len)];
             if parts.iter().any(|part| page::bodies(part).len() > LONG_BYTES) {
                 return Ok(self.put_long_leaf(id, &parts, grows));
@@ -301,6 +306,28 @@ impl Writer<'_, '_> {
                 child.separator = if height == 0 { between(left, right) } else { right }.to_vec();
             }
             children.push(child);
+        }
+        children
+    }
+
+    /// Puts elements into new leaves before or after a leaf with one long element, which is not rewritten.
+    fn put_next_to(
+        &mut self,
+        id: u64,
+        leaf: &[u8],
+        is_before: bool,
+        new: Page<'_>,
+        grows: Grows,
+    ) -> Vec<Child> {
+        let (mut kept, key) = (described(id, leaf, 0), Page::new(leaf).key(0));
+        let (first, parts) = (self.new_id(), [(new, 0..0), (new, 0..new.len), (new, 0..0)]);
+        let mut children = self.put_long_leaf(first, &parts, grows);
+        if is_before {
+            kept.separator = between(new.key(new.len - 1), key).to_vec();
+            children.push(kept);
+        } else {
+            children[0].separator = between(key, new.key(0)).to_vec();
+            children.insert(0, kept);
         }
         children
     }
