@@ -44,9 +44,6 @@ const RULES: &[(&str, Rule)] = &[
     ("hsetnx hincrby hincrbyfloat", EachKey(|done, out| field(done, &done.args.request()[2], out))),
     ("hexpire hpexpire hexpireat hpexpireat hpersist hgetex hgetdel", EachKey(fields::<1>)),
     ("hsetex", EachKey(fields::<2>)),
-    ("json.set json.mset json.merge json.del json.forget json.clear", EachKey(document)),
-    ("json.arrappend json.arrinsert json.arrpop json.arrtrim json.strappend", EachKey(document)),
-    ("json.numincrby json.nummultby json.numpowby json.toggle", EachKey(document)),
     ("xadd", EachKey(streams::added)),
     ("xtrim", EachKey(streams::trimmed)),
     ("xreadgroup", EachKey(streams::read)),
@@ -79,11 +76,6 @@ fn value(done: &Done<'_>, out: &mut Effects) -> Result<()> {
         out.remove(done.key(), done.before());
     }
     rebuild(done.view, done.key(), &header, out)
-}
-
-/// The changed part of a large JSON document, or else all of it.
-fn document(done: &Done<'_>, out: &mut Effects) -> Result<()> {
-    if crate::json::effects::by_path(done, out)? { Ok(()) } else { value(done, out) }
 }
 
 /// The request itself, which Redis knows and carries out alike.

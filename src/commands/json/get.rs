@@ -97,12 +97,7 @@ impl Read for MGet {
 }
 
 /// The text of what one path selects. All of a document is answered as it is stored.
-pub(super) fn extract(
-    view: &View<'_>,
-    root: Node,
-    path: &[u8],
-    layout: &Layout,
-) -> Result<Option<Bytes>> {
+fn extract(view: &View<'_>, root: Node, path: &[u8], layout: &Layout) -> Result<Option<Bytes>> {
     let steps = view.steps();
     if let Node::Text(text) = &root
         && is_root(path)

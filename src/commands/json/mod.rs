@@ -15,7 +15,6 @@ mod compact;
 mod cost;
 mod delete;
 mod document;
-pub(crate) mod effects;
 mod get;
 mod inspect;
 mod item;

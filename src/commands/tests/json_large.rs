@@ -31,7 +31,7 @@ impl Replica {
             keyspace,
             level,
             memory: u64::MAX,
-            records_effects: level > 4,
+            records_effects: false,
             steps: 0,
             effects,
             has_changed: false,
@@ -143,6 +143,7 @@ fn request(rng: &mut TxnRng) -> String {
 #[test]
 fn branches_behave_like_text_and_their_effects_reproduce_them() {
     let [mut text, mut follower, mut split] = [4, 4, 5].map(Replica::new);
+    split.records_effects = true;
     let mut changes_of_branches = 0;
     for seed in 0..80 {
         let rng = &mut TxnRng::seed_from_u64(seed);
@@ -201,9 +202,20 @@ fn a_path_costs_the_same_in_a_document_forty_times_as_large() {
             let request = line.replace('$', &format!("${}", ".in".repeat(depth)));
             assert!(!small.ask(&request).is_error() && !large.ask(&request).is_error(), "{line}");
             assert!(large.steps < 2 * small.steps, "{line}: {} and {}", small.steps, large.steps);
-            assert!(large.effects.concat().len() < 2000, "{line}");
         }
     }
+}
+
+/// Consumers of the change feed rely on the whole document.
+#[test]
+fn effects_are_the_same_at_both_levels() {
+    let [text, split] = [4, 5].map(|level| {
+        let mut replica = Replica { records_effects: true, ..Replica::new(level) };
+        replica.set(&catalog(500, 0));
+        replica.ask("JSON.ARRAPPEND k $.rows 1");
+        replica.effects
+    });
+    assert!(text.len() == 2 && text == split);
 }
 
 #[test]
@@ -283,7 +295,7 @@ fn the_depth_limit_counts_branches() {
 #[test]
 fn memory_is_charged_for_results_and_not_for_what_is_searched() {
     let (mut replica, text) = (Replica::new(5), catalog(20_000, 0));
-    (replica.records_effects, replica.memory) = (false, 8 * text.len() as u64);
+    replica.memory = 8 * text.len() as u64;
     replica.set(&text);
     replica.memory = 300_000;
     assert_eq!(replica.ask("JSON.GET k $.rows[?@.id==$.wide.m7].name"), Reply::bulk(r#"["row7"]"#));
