@@ -183,7 +183,9 @@ fn long_elements_are_held_within_the_budget() {
 
 #[test]
 fn what_is_sent_behind_a_long_reply_is_read_as_far_as_there_is_room() {
-    let (_dir, node) = node(&["--set", "limits.clients_bytes_max=1mb"]);
+    // Whenever the reader pauses, the node reads ahead up to the query buffer limit.
+    let (_dir, node) =
+        node(&["--set=limits.clients_bytes_max=1mb", "--set=server.query_buffer_bytes_max=16mb"]);
     node.ask(&["SETRANGE", "k", "199999999", "x"]);
     let mut raw = Raw::open(&node);
     let before = reset_peak_memory(&node);
