@@ -97,7 +97,11 @@ async fn follow_while_due(
             Some(replica) => match live
                 .check_write_size(has_fragments(&replica), request.iter().map(|it| it.len()).sum())
             {
-                Ok(()) => block_on(replica.carry_out(request)),
+                Ok(()) => {
+                    // A large write may wait for admission, which needs the runtime's timers.
+                    let _runtime = runtime.enter();
+                    block_on(replica.carry_out(request))
+                }
                 Err(error) => error.into(),
             },
             None => talus_replication::router::uncertain().into(),
