@@ -56,7 +56,7 @@ pub(super) struct Flush {
     pub index: u64,
     /// Its entry up to it. A transaction is left out as a whole.
     pub before: Entry,
-    /// The same whenever it is sent.
+    /// The node, its incarnation and the sequence number of the batch.
     sender: Option<(u64, u64, u64)>,
 }
 
@@ -73,11 +73,26 @@ impl Flush {
 
     /// Whether it is an earlier one, sent again after a change of leader. Only before the first is the data sure to be there.
     fn repeats(&self, earlier: &Self) -> bool {
-        earlier.index < self.index && self.sender.is_some() && self.sender == earlier.sender
+        let Some((ours, theirs)) = self.sender.zip(earlier.sender) else { return false };
+        // A batch gets a higher number when an entry ends early, and its old copy may reach the log afterwards.
+        earlier.index < self.index && (ours.0, ours.1) == (theirs.0, theirs.1) && ours.2 <= theirs.2
     }
 }
 
 fn flushes(item: &Item) -> bool {
     let mut rows = item.requests.iter().filter_map(|it| talus_commands::resolve(&it.args).ok());
     rows.any(|row| ["flushall", "flushdb"].contains(&row.name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_late_copy_of_a_renumbered_batch_is_a_repeat() {
+        let flush = |index, sender| Flush { index, before: Entry::default(), sender: Some(sender) };
+        let repeats = |sender| flush(20, sender).repeats(&flush(10, (1, 1, 7)));
+        assert!(repeats((1, 1, 7)) && repeats((1, 1, 5)));
+        assert!(!repeats((1, 1, 8)) && !repeats((1, 2, 5)) && !repeats((2, 1, 5)));
+    }
 }
