@@ -269,7 +269,8 @@ impl Gatekeeper for Server {
     }
 
     fn transaction_bytes_max(&self) -> usize {
-        self.config.write_bytes_max(true)
+        self.config
+            .write_bytes_max(self.replica.load().level() >= talus_commands::COMPATIBILITY_LEVEL)
     }
 
     fn role(&self) -> &'static str {

@@ -52,7 +52,7 @@ fn a_watcher_is_told_the_effects_on_its_keys() {
     let node = &cluster.nodes[0];
     let mut watcher = Watcher::new(node, "PREFIX a PREFIX b");
     let mut sets = Watcher::new(node, "TYPE set");
-    let undone = "redis.call('SET','a','never')return(string.rep('x',3e8))";
+    let undone = "redis.call('SET','a','never')return(string.rep('xxxx',1e9))";
     for (request, told) in [
         ("MSET a 1 x 2 b 3", "0 a string set SET a 1, 0 b string set SET b 3"),
         ("INCR a", "0 a string incrby SET a 2"),

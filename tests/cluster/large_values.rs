@@ -142,6 +142,8 @@ fn level_4_writes_no_fragments() {
     assert!(applied(node) - before < 16);
     let refused = ask(node, "RPUSH l ? ? ? ? ?", &value);
     assert!(refused.starts_with("ERR") && refused.contains("finalize the upgrade"), "{refused}");
+    let refused = ask(node, "MULTI; RPUSH l ? ? ?; RPUSH l ? ?; EXEC", &value);
+    assert!(refused.starts_with("OK QUEUED ERR") && refused.contains("EXECABORT"), "{refused}");
 }
 
 #[test]
@@ -176,7 +178,8 @@ fn the_change_feed_shows_a_large_write_as_one_command() {
 fn migrate(value: &[u8]) {
     let source = Source::start(&redis(), "--rdbcompression no");
     assert_eq!(say(&mut source.client(), "HSET copied f ?; SAVE", value), "1 OK");
-    let cluster = Cluster::start_with(1, &[PATIENT]);
+    // The small queue makes the migration's uploads wait for admission.
+    let cluster = Cluster::start_with(1, &[PATIENT, "--set=limits.pending_bytes_max=1mb"]);
     let node = &cluster.nodes[0];
     expect(node, &format!("import rdb {}", source.path("dump.rdb")), 0, &[]);
     assert_eq!(ask(node, "HGET copied f; FLUSHALL", value), "? OK");

@@ -75,7 +75,7 @@ impl Transaction {
         if bytes > bytes_max {
             return Err(ReplyError::Raw(format!(
                 "ERR the transaction is too large for the log: the limit is {bytes_max} bytes; split it, or raise \
-                 raft.entry_bytes_max if that is set and otherwise proto-max-bulk-len"
+                 raft.entry_bytes_max if that is set or an upgrade is not finalized, and otherwise proto-max-bulk-len"
             )));
         }
         self.bytes = bytes;
