@@ -74,7 +74,10 @@ fn a_key_is_looked_up_once_however_often_that_is_tried() {
     std::thread::sleep(std::time::Duration::from_millis(30));
     node.ask(&["CONFIG", "RESETSTAT"]);
     // It turns out to take long.
-    assert!(!node.ask(&["GET", "long"]).is_error());
+    let mut client = node.client().unwrap();
+    assert!(!client.request(&["GET", "long"]).unwrap().is_error());
+    // A streamed reply is counted after its last byte, but before the connection's next request.
+    assert!(!client.request(&["PING"]).unwrap().is_error());
     assert_eq!((node.number("keyspace_hits"), node.number("keyspace_misses")), (1, 0));
     // Log time has to be pushed past its deadline first.
     assert_eq!(node.ask(&["GET", "due"]), Reply::Null);
