@@ -35,7 +35,7 @@ use crate::peers::{Peers, Purpose};
 use crate::progress::Progress;
 use crate::types::{Node, NodeId, ShardId, node_of};
 use addresses::Addresses;
-use clocks::Clocks;
+use clocks::{Clocks, Reading};
 
 pub use clocks::Clock;
 pub(crate) use priority::rank;
@@ -75,13 +75,13 @@ pub(crate) struct Probes {
     pub asks_all: AtomicBool,
 }
 
-/// The last reply of a member, which it made between two moments.
+/// The last reply of a member.
 #[derive(Clone, Copy)]
 struct Sample {
-    asked: Instant,
     answered: Instant,
     start: u64,
-    clock_ms: u64,
+    /// From an earlier reply, if that one is more precise.
+    clock: Reading,
     room: Room,
     spare_bytes: Option<u64>,
     is_log_slow: bool,
@@ -94,11 +94,11 @@ struct Sample {
 impl Sample {
     /// Of a reply that has just come.
     fn of(reply: &wire::ProbeReply, asked: Instant) -> Self {
+        let answered = Instant::now();
         Self {
-            asked,
-            answered: Instant::now(),
+            answered,
             start: reply.start,
-            clock_ms: reply.clock_ms,
+            clock: Reading { asked, answered, clock_ms: reply.clock_ms },
             room: Room::from_wire(reply.room),
             spare_bytes: reply.spare_bytes,
             is_log_slow: reply.is_log_slow,
@@ -144,8 +144,11 @@ impl Probes {
         self.samples.lock().contains_key(&node_of(id))
     }
 
-    fn note(&self, id: NodeId, sample: Sample) {
+    fn note(&self, id: NodeId, mut sample: Sample) {
         let mut samples = self.samples.lock();
+        if let Some(before) = samples.get(&id) {
+            sample.clock = self.clocks.best(before.clock, sample.clock);
+        }
         let before = samples.insert(id, sample);
         if before.is_none_or(|it| !it.is_present() || it.start != sample.start) {
             self.arrivals.fetch_add(1, Ordering::Relaxed);
