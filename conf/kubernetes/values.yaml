@@ -32,6 +32,12 @@ resources:
 
 # Topology key for pod anti-affinity. Leave empty to allow pods on the same machine, for example on a laptop.
 spreadOver: kubernetes.io/hostname
+zones:
+  # The label that spreads the pods and sets `node.zone`. Kubernetes 1.35 and later copy this one from the machine to
+  # the pod; a pod without it has no zone. Leave empty to ignore zones.
+  label: topology.kubernetes.io/zone
+  # DoNotSchedule enforces an even spread, but excludes machines without the label.
+  whenUnsatisfiable: ScheduleAnyway
 nodeSelector: {}
 tolerations: []
 podAnnotations: {}

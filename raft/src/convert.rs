@@ -18,15 +18,15 @@ pub struct Malformed(pub &'static str);
 
 impl From<Node> for wire::NodeInfo {
     fn from(node: Node) -> Self {
-        let Node { resp, rpc, http, replica, reserved } = node;
-        Self { resp, rpc, http, replica, reserved }
+        let Node { resp, rpc, http, replica, reserved, zone, standby } = node;
+        Self { resp, rpc, http, replica, reserved, zone, standby }
     }
 }
 
 impl From<wire::NodeInfo> for Node {
     fn from(info: wire::NodeInfo) -> Self {
-        let wire::NodeInfo { resp, rpc, http, replica, reserved } = info;
-        Self { resp, rpc, http, replica, reserved }
+        let wire::NodeInfo { resp, rpc, http, replica, reserved, zone, standby } = info;
+        Self { resp, rpc, http, replica, reserved, zone, standby }
     }
 }
 
@@ -154,6 +154,8 @@ mod tests {
             http: address(6380),
             replica: name == "c",
             reserved: name == "b",
+            zone: format!("zone-{name}"),
+            standby: name == "a",
         }
     }
 

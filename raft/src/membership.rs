@@ -35,9 +35,11 @@ mod among;
 mod catch_up;
 mod preflight;
 mod refusal;
+mod standby;
 
 pub use refusal::MembershipError;
 pub(crate) use refusal::leads;
+use standby::ending_standby;
 
 type Result<T> = std::result::Result<T, MembershipError>;
 type Metrics<S> = RaftMetrics<Types<S>>;
@@ -272,7 +274,7 @@ impl<S: StateMachine> Inner<S> {
             let after = voters.iter().copied().chain([id]).collect();
             self.check_quorum(&format!("promoting node {id}"), &voters, &after).await?;
         }
-        let promote = ChangeMembers::AddVoterIds([id].into());
+        let promote = ending_standby(&metrics, id, ChangeMembers::AddVoterIds([id].into()));
         self.change(&metrics.membership_config, promote, true).await
     }
 
@@ -297,7 +299,7 @@ impl<S: StateMachine> Inner<S> {
         let metrics = self.leading()?;
         self.check_voter(id)?;
         let before = voters(&metrics);
-        if before.len() == 1 {
+        if before.len() == 1 && before.contains(&id) {
             return Err(MembershipError::LastVoter(id));
         }
         let after: BTreeSet<NodeId> = before.iter().copied().filter(|voter| *voter != id).collect();
@@ -306,7 +308,7 @@ impl<S: StateMachine> Inner<S> {
             self.check_quorum(&format!("{verb} node {id}"), &before, &after).await?;
         }
         self.leave_first(id).await?;
-        let drop = ChangeMembers::RemoveVoters([id].into());
+        let drop = ending_standby(&metrics, id, ChangeMembers::RemoveVoters([id].into()));
         self.change(&metrics.membership_config, drop, retain).await
     }
 
@@ -314,19 +316,22 @@ impl<S: StateMachine> Inner<S> {
         let metrics = self.leading()?;
         self.check_voter(old)?;
         check_candidate(&metrics, new, force)?;
+        let before = voters(&metrics);
+        let removal = match before.contains(&old) {
+            true => ChangeMembers::RemoveVoters([old].into()),
+            false if old == new => return Err(MembershipError::NotVoter(old)),
+            false if before.len() >= VOTERS_MAX => return Err(MembershipError::TooManyVoters),
+            false => ChangeMembers::RemoveNodes([old].into()),
+        };
         if !force {
-            let before = voters(&metrics);
             let kept = before.iter().copied().filter(|voter| *voter != old);
             let after = kept.chain([new]).collect();
             let change = format!("replacing node {old} by node {new}");
             self.check_quorum(&change, &before, &after).await?;
         }
         self.leave_first(old).await?;
-        let swap = ChangeMembers::Batch(vec![
-            ChangeMembers::AddVoterIds([new].into()),
-            ChangeMembers::RemoveVoters([old].into()),
-        ]);
-        self.change(&metrics.membership_config, swap, false).await
+        let swap = ChangeMembers::Batch(vec![ChangeMembers::AddVoterIds([new].into()), removal]);
+        self.change(&metrics.membership_config, ending_standby(&metrics, new, swap), false).await
     }
 
     /// A leader that is about to lose its vote hands over while it still leads; otherwise the
@@ -421,8 +426,9 @@ impl<S: StateMachine> Inner<S> {
         let _ = self.raft().vote(request).await;
     }
 
-    fn rank_of(&self, id: NodeId) -> u32 {
-        rank(self.sender().probes.priority_of(id))
+    fn rank_of(&self, id: NodeId) -> (u32, bool) {
+        let probes = &self.sender().probes;
+        (rank(probes.priority_of(id)), probes.is_outside_leader_zone(id))
     }
 
     fn check_successor(
@@ -443,8 +449,11 @@ impl<S: StateMachine> Inner<S> {
         self.check_caught_up(metrics, to).map(|()| to)
     }
 
+    /// A standby passes too: an operator can demote or replace it like the voter that it may have been.
     fn check_voter(&self, id: NodeId) -> Result<()> {
-        match voters(&self.leading()?).contains(&id) {
+        let metrics = self.leading()?;
+        let node = metrics.membership_config.membership().get_node(&id);
+        match voters(&metrics).contains(&id) || node.is_some_and(|node| node.standby) {
             true => Ok(()),
             false => Err(MembershipError::NotVoter(id)),
         }

@@ -17,7 +17,7 @@ use tokio::time::sleep;
 use crate::adapter::Adapter;
 use crate::machine::StateMachine;
 use crate::probe::Probes;
-use crate::types::{LogId, Node, NodeId, Types};
+use crate::types::{LogId, Node, NodeId, Types, node_of};
 
 /// What a node does in its shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -88,6 +88,16 @@ impl Status {
     /// Whether the entry that the members come from is applied here. Until it is committed, the next leader may undo it.
     pub fn are_members_applied(&self) -> bool {
         self.applied >= self.membership_index
+    }
+
+    /// In the system shard: the zone of a node, or of a data shard member's node. Empty if it has none.
+    pub fn zone_of(&self, id: NodeId) -> &str {
+        self.members.get(&node_of(id)).map_or("", |node| node.zone.as_str())
+    }
+
+    /// In the system shard: whether a node is a voter or a [standby](Node::standby).
+    pub fn is_full_member(&self, id: NodeId) -> bool {
+        self.voters.contains(&id) || self.members.get(&id).is_some_and(|node| node.standby)
     }
 
     /// Where the leader is reached, if known.

@@ -104,6 +104,10 @@ pub struct Node {
     pub replica: bool,
     /// A place that an operator keeps for a learner that is to come.
     pub reserved: bool,
+    /// The failure domain, or empty. It is current only in the system shard.
+    pub zone: String,
+    /// A learner of the system shard that may be promoted automatically.
+    pub standby: bool,
 }
 
 /// What an entry of the application carries; opaque here.

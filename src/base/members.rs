@@ -50,6 +50,9 @@ pub enum JoinError {
     /// The node at this address is unattended, and waits for a cluster itself.
     #[error("{0} is empty")]
     Empty(String),
+    /// The address is not the client port of another node.
+    #[error("{0}")]
+    WrongAddress(String),
     /// Nobody could be asked, or whoever was asked cannot say yes now.
     #[error("{0}")]
     NotNow(String),
@@ -66,6 +69,10 @@ impl JoinError {
                  certificates of one CA"
             }
             Self::Outdated(_) => "install the version that the members run",
+            Self::WrongAddress(_) => {
+                "--join takes the client port (--port) of another member; omit it to bootstrap a \
+                 new cluster"
+            }
             Self::NotNow(_) | Self::Empty(_) => "name a reachable member: --join HOST:PORT",
         }
     }
@@ -81,6 +88,14 @@ impl From<String> for JoinError {
 pub const ANSWER_MAX: Duration = Duration::from_secs(5);
 /// Of the answer to `TALUS MEMBERS`; whoever sends more is no node.
 const ANSWER_BYTES_MAX: u64 = 1 << 20;
+
+/// The error with which the Raft port answers a Redis request.
+pub const RAFT_PORT_ERROR: &str = "ERR this is the Raft port; connect to the client port instead";
+
+/// The server answered a Redis request in HTTP.
+#[derive(Debug, thiserror::Error)]
+#[error("an HTTP port, not a client port")]
+struct HttpPort;
 
 /// This node as a Redis client of others.
 #[derive(Clone, Copy)]
@@ -101,8 +116,14 @@ pub async fn ask_members(address: &str, caller: Caller<'_>) -> Result<Members, J
         Ok(Reply::Error(error)) if error.to_string() == emptiness(address) => {
             Err(JoinError::Empty(address.to_owned()))
         }
+        Ok(Reply::Error(error)) if error.to_string() == RAFT_PORT_ERROR => {
+            Err(JoinError::WrongAddress(format!("{address} is a Raft port, not a client port")))
+        }
         Ok(Reply::Error(error)) => Err(format!("{address}: {error}").into()),
         Ok(_) => Err(format!("{address}: not a node of Talus").into()),
+        Err(error) if error.get_ref().is_some_and(|cause| cause.is::<HttpPort>()) => {
+            Err(JoinError::WrongAddress(format!("{address} is {error}")))
+        }
         Err(why) if tls::is_refusal(&why) => Err(JoinError::Stranger(format!("{address}: {why}"))),
         Err(error) => Err(format!("{address}: {error}").into()),
     }
@@ -137,6 +158,9 @@ async fn request(stream: &mut dyn Wire, words: &[&str]) -> io::Result<Reply> {
     stream.flush().await?;
     let mut answer = stream.take(ANSWER_BYTES_MAX);
     while answer.read_buf(&mut bytes).await.map_err(tls::explained)? > 0 {
+        if bytes.starts_with(b"HTTP/") {
+            return Err(io::Error::other(HttpPort));
+        }
         if let Some(reply) = decoder.decode(&mut bytes).map_err(io::Error::other)? {
             return Ok(reply);
         }

@@ -20,7 +20,11 @@ renders 1 '"identity":"true"' --set podLabels.identity=true
 renders 0 hijacked --set 'podLabels.app\.kubernetes\.io/name=hijacked'
 renders 2 '"name":"shared"' --set 'extraVolumes[0].name=shared,extraVolumeMounts[0].name=shared'
 renders 1 '{"emptyDir":{"sizeLimit":"1Gi"},"name":"tmp"}' --set tmpVolume.emptyDir.sizeLimit=1Gi
+renders 1 "metadata.labels['topology.kubernetes.io/zone']"
+renders 2 example.com/rack --set zones.label=example.com/rack
+renders 1 'whenUnsatisfiable: DoNotSchedule' --set zones.whenUnsatisfiable=DoNotSchedule
+renders 0 TALUS_NODE__ZONE --set zones.label=
 # With `helm upgrade --reuse-values`, values that the installed chart lacks are null.
 renders 1 '{"emptyDir":{},"name":"tmp"}' \
-  --set={adminTokenSecret,serviceAccount,podLabels,extraVolumes,extraVolumeMounts,tmpVolume}=null
+  --set={adminTokenSecret,serviceAccount,podLabels,extraVolumes,extraVolumeMounts,tmpVolume,zones}=null
 echo "passed: $0"

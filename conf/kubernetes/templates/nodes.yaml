@@ -44,6 +44,14 @@ spec:
               labelSelector:
                 matchLabels: {{ include "talus.labels" . }}
       {{- end }}
+      {{- with (.Values.zones).label }}
+      topologySpreadConstraints:
+        - topologyKey: {{ . }}
+          maxSkew: 1
+          whenUnsatisfiable: {{ $.Values.zones.whenUnsatisfiable | default "ScheduleAnyway" }}
+          labelSelector:
+            matchLabels: {{ include "talus.labels" $ }}
+      {{- end }}
       securityContext:
         runAsNonRoot: true
         fsGroup: 65532
@@ -65,6 +73,9 @@ spec:
             - configMapRef: {name: {{ $name }}}
           env:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            {{- with (.Values.zones).label }}
+            - {name: TALUS_NODE__ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['{{ . }}']"}}}
+            {{- end }}
             - {name: TALUS_SERVER__PASSWORD, valueFrom: {secretKeyRef: {name: {{ $secret }}, key: password}}}
             # Sidecars and port forwarding make remote requests appear local.
             - {name: TALUS_ADMIN__TRUST_LOCAL, value: "false"}

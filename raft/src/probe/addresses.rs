@@ -98,7 +98,8 @@ impl Probes {
         }
         now.retain(|id, node| {
             let Some(old) = logged.get_node(id) else { return false };
-            node.replica = old.replica;
+            (node.replica, node.standby) = (old.replica, old.standby);
+            node.zone.clone_from(&old.zone);
             node != old && (*id == me || self.recent(*id).is_some())
         });
         now

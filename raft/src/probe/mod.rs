@@ -1,5 +1,5 @@
 //! What members tell each other outside of the log, because it must be known without a leader: where they are
-//! (`addresses`), what time it is (`clocks`), whether their disks are full (`room`) or hang (`stall`), and who is to
+//! (`addresses`, `zones`), what time it is (`clocks`), whether their disks are full (`room`) or hang (`stall`), and who is to
 //! lead next (`priority`).
 //!
 //! Each asks the others twice a second, as a member of the system shard; all its shards go by that. Nothing of it is kept
@@ -14,6 +14,7 @@ mod clocks;
 mod priority;
 mod room;
 mod stall;
+mod zones;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -54,7 +55,9 @@ pub(crate) struct Probes {
     disk: Mutex<room::Disk>,
     is_withdrawn: watch::Sender<bool>,
     priority: AtomicU32,
+    zones: zones::Zones,
     is_drained: AtomicBool,
+    is_joining: AtomicBool,
     /// In how many rounds a voter was present since this node was last probed.
     rounds_unasked: AtomicU64,
     samples: Mutex<BTreeMap<NodeId, Sample>>,
@@ -86,7 +89,9 @@ struct Sample {
     spare_bytes: Option<u64>,
     is_log_slow: bool,
     priority: u32,
+    is_outside_leader_zone: bool,
     is_drained: bool,
+    is_joining: bool,
     /// A later probe has failed, as it does at once where no process listens. Of one that hangs nothing is known.
     is_gone: bool,
 }
@@ -104,6 +109,8 @@ impl Sample {
             is_log_slow: reply.is_log_slow,
             priority: reply.priority.unwrap_or(priority::DEFAULT),
             is_drained: reply.is_drained,
+            is_joining: reply.is_joining,
+            is_outside_leader_zone: reply.is_outside_leader_zone,
             is_gone: false,
         }
     }
@@ -122,7 +129,9 @@ impl Probes {
             disk: Mutex::default(),
             is_withdrawn: watch::Sender::new(false),
             priority: priority::DEFAULT.into(),
+            zones: zones::Zones::default(),
             is_drained: false.into(),
+            is_joining: false.into(),
             rounds_unasked: 0.into(),
             samples: Mutex::default(),
             leads: Mutex::default(),
@@ -200,6 +209,7 @@ pub(crate) async fn probe(
     let id = node_of(id);
     probes.led_by.lock().insert(id, reply.leads.clone());
     reply.busy.iter().for_each(|shard| probes.progress.note_leader(ShardId(*shard)));
+    probes.zones.reported.lock().extend(reply.zone.clone().map(|zone| (id, zone)));
     probes.note(id, sample);
     probes.addresses.learn(node_of(sender.node), id, address, &reply);
     Ok(reply)
@@ -229,6 +239,7 @@ pub(crate) async fn run<S: StateMachine>(inner: Weak<Inner<S>>) {
         let asks_all = probes.asks_all.load(Ordering::Relaxed) || votes(node);
         let is_asked = |id: &NodeId| id != node && (asks_all || votes(id));
         probes.led_by.lock().retain(|id, _| status.members.contains_key(id));
+        probes.zones.reported.lock().retain(|id, _| id == node || status.members.contains_key(id));
         // Who is not asked any more must not seem to have fallen silent.
         probes.samples.lock().retain(|id, _| status.members.contains_key(id) && is_asked(id));
         let candidates = probes.addresses.take_candidates(&status.members);
@@ -284,6 +295,21 @@ impl<S: StateMachine> Consensus<S> {
     pub fn may_be_present(&self, id: NodeId) -> bool {
         let probes = self.probes();
         self.is_present(id) || (!probes.has_heard(id) && probes.begun.elapsed() < PATIENCE)
+    }
+
+    /// Reports to the other nodes whether this one is still waiting to become a voter or a standby.
+    #[doc(hidden)]
+    pub fn set_joining(&self, is_joining: bool) {
+        self.probes().is_joining.store(is_joining, Ordering::Relaxed);
+    }
+
+    /// What a member's node last reported with [`set_joining`](Self::set_joining).
+    #[doc(hidden)]
+    pub fn is_joining(&self, id: NodeId) -> bool {
+        match node_of(id) == node_of(self.node()) {
+            true => self.probes().is_joining.load(Ordering::Relaxed),
+            false => self.probes().samples.lock().get(&node_of(id)).is_some_and(|it| it.is_joining),
+        }
     }
 
     /// How many shards with data the node of a member leads, as far as it has told.
@@ -361,11 +387,14 @@ impl<S: StateMachine> Consensus<S> {
                 .collect(),
             matched: self.status().matched_by_others(),
             priority: Some(self.priority_of(self.node())),
+            zone: self.reported_zone(self.node()),
+            is_outside_leader_zone: self.is_outside_leader_zone(self.node()),
             leads,
             applied: Some(self.applied()),
             lacks_snapshot: self.0.snapshots.current().is_none(),
             is_log_slow: self.0.is_log_slow(),
             is_drained: self.is_drained(self.node()),
+            is_joining: self.is_joining(self.node()),
             busy: self.busy_leaderships().iter().map(|shard| shard.0).collect(),
         })
     }

@@ -104,7 +104,7 @@ impl<S: StateMachine> Consensus<S> {
         }
     }
 
-    /// The voter that should lead instead of the leader: it is there, has room, and comes first by its priority.
+    /// The voter that should lead instead of the leader: it is there, has room, and comes first by priority and zone.
     pub fn successor(&self) -> Option<NodeId> {
         // None could ask this node for its vote.
         if self.is_unreached() && !self.glance(|it| self.are_others_a_majority(&it.voters)) {
@@ -114,7 +114,9 @@ impl<S: StateMachine> Consensus<S> {
         let roomy = self.voters_with(|room| room == Room::Enough).into_iter();
         let willing = roomy.filter(|id| Some(*id) != leader && self.priority_of(*id) != 0);
         // Who has just died is still counted as present, but has answered longer ago.
-        willing.min_by_key(|id| (self.priority_of(*id), self.silence_of(*id)))
+        willing.min_by_key(|id| {
+            (self.priority_of(*id), self.is_outside_leader_zone(*id), self.silence_of(*id))
+        })
     }
 
     fn are_others_a_majority(&self, voters: &BTreeSet<NodeId>) -> bool {

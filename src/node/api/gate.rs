@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use raft::{Node, Wire};
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, lookup_host};
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
@@ -19,6 +19,7 @@ use tokio_stream::{Stream, StreamExt};
 use tonic::Status;
 
 use talus_base::config::Config;
+use talus_base::members::RAFT_PORT_ERROR;
 use talus_base::tls::{self, refusal};
 use talus_server::Server;
 
@@ -26,6 +27,8 @@ use talus_server::Server;
 const HANDSHAKES_MAX: usize = 32;
 /// The first byte that a client of TLS sends.
 const TLS_HANDSHAKE: u8 = 22;
+/// The first byte of a Redis request.
+const RESP_ARRAY: u8 = b'*';
 /// How long somebody who is refused is told why; less than any handshake may take.
 const FAREWELL_MAX: Duration = Duration::from_millis(500);
 
@@ -48,6 +51,12 @@ async fn admit(server: Arc<Server>, mut stream: TcpStream) -> io::Result<Box<dyn
     let mut first = [0];
     if stream.peek(&mut first).await? == 0 {
         return Err(io::ErrorKind::UnexpectedEof.into());
+    }
+    if first == [RESP_ARRAY] {
+        // Closing with an unread request would reset the connection and discard the reply.
+        let _request = stream.read(&mut [0; 1024]).await?;
+        stream.write_all(format!("-{RAFT_PORT_ERROR}\r\n").as_bytes()).await?;
+        return Err(refusal("the peer sent a Redis request to the Raft port"));
     }
     let config = server.config.config();
     if first == [TLS_HANDSHAKE] {

@@ -11,11 +11,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use proto::node::v1::cluster_client::ClusterClient;
-use proto::node::v1::{JoinRequest, NodeInfo};
+use proto::node::v1::{AdminRequest, JoinRequest, NodeInfo};
 use raft::{ClusterId, Node, NodeId, Peers, Purpose};
 use tonic::{Code, Status};
 
-use crate::api::service::{action, ask_leader, call, silent_leader};
+use super::addresses::is_own;
+use super::voters::ENLIST;
+use crate::api::service::{CHANGE_MAX, action, call, call_leader, silent_leader};
 use talus_admin::{Action, Done};
 use talus_base::identity::Identity;
 use talus_base::members::{ANSWER_MAX, Caller, JoinError, Member, Members, ask_members};
@@ -60,13 +62,20 @@ impl<'a> Joiner<'a> {
     ) -> Result<Identity, JoinError> {
         let (begun, mut said) = (talus_base::clock::now(), Vec::new());
         loop {
-            let mut reasons = Vec::new();
+            let (mut reasons, mut mistakes) = (Vec::new(), 0);
             for address in addresses {
                 match self.join_behind(address).await {
                     Err(JoinError::NotNow(reason)) => reasons.push(reason),
                     Err(empty @ JoinError::Empty(_)) => reasons.push(empty.to_string()),
+                    Err(JoinError::WrongAddress(reason)) => {
+                        reasons.push(reason);
+                        mistakes += 1;
+                    }
                     outcome => return outcome,
                 }
+            }
+            if mistakes > 0 && mistakes == addresses.len() {
+                return Err(JoinError::WrongAddress(reasons.join("; ")));
             }
             if begun.elapsed() > limit {
                 return Err(JoinError::NotNow(reasons.join("; ")));
@@ -83,7 +92,12 @@ impl<'a> Joiner<'a> {
     }
 
     async fn join_behind(&mut self, address: &str) -> Result<Identity, JoinError> {
-        let members = ask_members(address, self.caller).await?;
+        let (members, config) =
+            (ask_members(address, self.caller).await, self.caller.live.config());
+        if matches!(members, Err(JoinError::NotNow(_))) && is_own(address, &config).await {
+            return Err(JoinError::WrongAddress(format!("{address} is this node's own address")));
+        }
+        let members = members?;
         let leader = members
             .leader
             .and_then(|id| members.members.iter().find(|m| m.id == id))
@@ -92,7 +106,7 @@ impl<'a> Joiner<'a> {
             self.given = Some(self.ask(leader).await?);
         }
         let earlier = members.members.iter().find(|member| member.rpc == self.node.rpc);
-        let earlier = earlier.filter(|_| self.caller.live.now().node.unattended);
+        let earlier = earlier.filter(|_| config.node.unattended);
         let (cluster, id) = match (self.ask(leader).await, earlier) {
             (Err(JoinError::Refused(_)), Some(earlier)) => {
                 return Err(self.remove(earlier.id, leader).await.into());
@@ -154,7 +168,8 @@ impl<'a> Joiner<'a> {
 
     fn request(&self) -> JoinRequest {
         let Node { resp, rpc, http, replica, .. } = self.node.clone();
-        let info = NodeInfo { resp, rpc, http, ..NodeInfo::default() };
+        let zone = self.caller.live.now().node.zone.clone();
+        let info = NodeInfo { resp, rpc, http, zone, ..NodeInfo::default() };
         let (cluster, id) = match &self.given {
             Some((cluster, id)) => (Bytes::copy_from_slice(&cluster.0), *id),
             None => (Bytes::new(), 0),
@@ -216,18 +231,21 @@ pub(crate) async fn find_members(server: Arc<Server>) {
     }
 }
 
-/// Asks for a vote until this node has one, if it joined to become a voter.
+/// Asks for a vote until this node has one or is a standby, if it joined to become a voter.
 pub(crate) async fn become_voter(server: Arc<Server>) {
     loop {
         let replica = server.replica.load_full();
         let me = replica.identity.node;
         let status = replica.consensus.status();
+        let promotion = Action::Promote { id: me, force: false };
+        let request = || AdminRequest { verb: ENLIST.into(), ..action(&promotion) };
         // Whatever the refusal, it asks again. Success is noted at once, or it would undo a demotion that follows.
         if !replica.is_joining()
-            || (status.voters.contains(&me) && status.are_members_applied())
-            || ask_leader(&replica, &Action::Promote { id: me, force: false }).await.is_ok()
+            || (status.is_full_member(me) && status.are_members_applied())
+            || call_leader::<Done>(&replica, request(), CHANGE_MAX).await.is_ok()
         {
             replica.joined();
+            replica.consensus.set_joining(false);
         }
         drop(replica);
         tokio::time::sleep(Duration::from_millis(500)).await;

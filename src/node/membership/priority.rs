@@ -1,5 +1,5 @@
 //! Keeps consensus to `node.priority`, or to 0 while the node is [unfit](Consensus::is_unfit), and hands leadership over at 0. Lets shards rest,
-//! and spreads their leaders over the nodes.
+//! moves their leaders into `node.leader_zone`, and spreads them over the nodes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +25,9 @@ pub(crate) async fn run(server: Arc<Server>) {
     for round in 0.. {
         let shards = server.shards.load_full();
         let is_unfit = shards.system.consensus.is_unfit();
-        let priority = if is_unfit { 0 } else { server.config.now().node.priority };
+        let config = server.config.config();
+        let priority = if is_unfit { 0 } else { config.node.priority };
+        shards.system.consensus.set_zones(&config.node.zone, &config.node.leader_zone);
         // Who rests is woken by a use, or by these.
         let news = Some((priority, shards.system.consensus.news_of_nodes()));
         for replica in shards.due(round, std::mem::replace(&mut seen, news) != news) {
@@ -64,12 +66,15 @@ async fn hand_over(consensus: Consensus<Keyspace>, to: NodeId) {
 }
 
 /// Shards that this node leads, each with a voter whose node leads at least two less and has no later priority. Others count as
-/// well, so it gives away only half of the difference.
+/// well, so it gives away only half of the difference. A node outside the leader zone gives away every shard that has a voter
+/// inside, and leadership never moves the other way.
 fn surplus(shards: &Shards) -> Vec<(Consensus<Keyspace>, NodeId)> {
     let (system, map) = (&shards.system.consensus, shards.map());
     let (mut counts, mut surplus) = (BTreeMap::new(), Vec::new());
     let mut own = system.leaderships_of(system.node());
-    if system.status().members.keys().all(|id| system.leaderships_of(*id) + 2 > own) {
+    let is_outside = system.is_outside_leader_zone(system.node());
+    if !is_outside && system.status().members.keys().all(|id| system.leaderships_of(*id) + 2 > own)
+    {
         return surplus;
     }
     let is_led = |slot: &u16| system.claimant_of(shards.route_of(*slot).shard).is_some();
@@ -80,22 +85,27 @@ fn surplus(shards: &Shards) -> Vec<(Consensus<Keyspace>, NodeId)> {
         .iter()
         .filter(|it| !is_busy(it.first()))
         .filter_map(|it| it.replica())
+        .filter(|it| it.consensus.shard() != ShardId::SYSTEM)
+        .chain([Arc::clone(&shards.system)])
         .collect::<Vec<_>>();
     for consensus in replicas.iter().filter(|it| it.leads()).map(|it| &it.consensus) {
         let is_willing = |id: &NodeId| {
             consensus.is_present(*id)
                 && (1..=system.priority_of(system.node())).contains(&system.priority_of(*id))
+                && (is_outside || !system.is_outside_leader_zone(*id))
                 && !map.plan.leaving.contains(&node_of(*id))
         };
         let count =
             |id: NodeId| system.leaderships_of(id) + 2 * counts.get(&node_of(id)).unwrap_or(&0);
         let willing =
             consensus.voters_with(|room| room == Room::Enough).into_iter().filter(is_willing);
-        if let Some(to) = willing.filter(|id| *id != consensus.node()).min_by_key(|id| count(*id))
-            && count(to) + 2 <= own
-        {
+        let others = willing.filter(|id| *id != consensus.node());
+        let best = others.min_by_key(|id| (system.is_outside_leader_zone(*id), count(*id)));
+        let Some(to) = best else { continue };
+        let enters_zone = is_outside && !system.is_outside_leader_zone(to);
+        if enters_zone || (consensus.shard() != ShardId::SYSTEM && count(to) + 2 <= own) {
             *counts.entry(node_of(to)).or_insert(0) += 1;
-            own -= 1;
+            own = own.saturating_sub(1);
             surplus.push((consensus.clone(), to));
         }
     }

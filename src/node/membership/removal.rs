@@ -27,7 +27,11 @@ pub(crate) async fn watch(server: Arc<Server>) {
             server.bar(&replica, Barred::Removed);
             let (node, cluster) = (replica.identity.node, &replica.identity.cluster_name);
             let (why, help) = (Barred::Removed.why("this node"), Barred::Removed.help());
-            tracing::error!(node, cluster, "{why} and no longer serves clients; {help}");
+            let detach = match server.is_split() {
+                true => "",
+                false => "; REPLICAOF NO ONE over loopback makes it a standalone cluster instead",
+            };
+            tracing::error!(node, cluster, "{why} and no longer serves clients; {help}{detach}");
         }
         // Who is removed while it runs is meant to go; who is started afterwards, to come back.
         let started_removed = replica.is_removed() && replica.consensus.leader_silence().is_none();
