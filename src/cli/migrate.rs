@@ -134,16 +134,17 @@ impl Migrate {
 
 fn text(status: &Status) -> String {
     let Some(source) = &status.source else { return "no migration is running\n".into() };
-    let known = |number: Option<u64>| number.map_or("?".into(), |number| number.to_string());
-    let (offset, lag) = (known(status.offset), known(status.lag_bytes));
+    let offset = status.offset.map(|offset| format!(" at offset {offset}")).unwrap_or_default();
+    let lag = status.lag_bytes.map_or("unknown".into(), |bytes| format!("{bytes} bytes"));
     let left = status.seconds_left.map(|seconds| format!(", {seconds} s left")).unwrap_or_default();
-    let (copied, all) = (status.keys_copied, known(status.keys_at_source));
+    let all = status.keys_at_source.map(|keys| format!(" of {keys}")).unwrap_or_default();
+    let copied = status.keys_copied;
     let mut lines = match status.phase {
-        Phase::Copying => format!("copying {source}: {copied} of {all} keys{left}\n"),
+        Phase::Copying => format!("copying {source}: {copied}{all} keys{left}\n"),
         Phase::Following => {
-            format!("following {source} at offset {offset}: lag {lag} bytes{left}\n")
+            format!("following {source}{offset}: lag {lag}{left}\n")
         }
-        Phase::Stopped | Phase::None => format!("stopped following {source} at offset {offset}\n"),
+        Phase::Stopped | Phase::None => format!("stopped following {source}{offset}\n"),
     };
     if status.copies > 1 {
         let advice = "raise repl-backlog-size and client-output-buffer-limit at the source";

@@ -62,7 +62,7 @@ pub use import::{DryRun, Import, OnConflict, Report, Selection, Target, Throttle
 pub use local::Local;
 pub use omissions::Omissions;
 pub use plan::{Cluster, Plan, Stage};
-pub use progress::{Cutover, Phase, Progress, Source, Status, Stream};
+pub use progress::{Cutover, Phase, Progress, Source, Status, Stream, Transition};
 pub use remote::Remote;
 
 /// What can be a word of a request.

@@ -3,13 +3,15 @@
 //! Below feature level 5, the optional fields are absent and the row is a serialized [`crate::Source`].
 
 use std::io;
+use std::ops::Range;
 
 use bytes::Bytes;
+use resp::Request;
 use serde::{Deserialize, Serialize};
 
 use crate::Endpoint;
 use crate::topology::{Contact, Slots, Topology};
-use talus_commands::follow::Follow;
+use talus_commands::follow::{Follow, ShardStep};
 
 /// What a migration copies, and how a node connects to it.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -22,6 +24,9 @@ pub struct Plan {
     /// Present if the source is followed as a Redis Cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cluster: Option<Cluster>,
+    /// The slots of each data shard, which cannot split during the migration. Empty in an unsharded cluster.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shards: Vec<Range<u16>>,
     /// The complete endpoint, encrypted once for each cluster secret.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) encrypted: Vec<String>,
@@ -81,6 +86,15 @@ impl Plan {
     /// The step that saves a modified plan, unless the row has changed since it was loaded. Needs feature level 5.
     pub fn update(&self) -> Follow {
         Follow { expected: self.loaded.clone(), source: self.row(), ..Follow::default() }
+    }
+
+    /// The request with which the system shard applies a step of this migration.
+    pub fn request(&self, step: Follow) -> Request {
+        if self.shards.is_empty() {
+            step.into_request()
+        } else {
+            ShardStep::Record(step).into_request()
+        }
     }
 
     /// The current nodes of the source, whatever their state. `server` is the endpoint with its credentials.

@@ -8,7 +8,7 @@ use storage::View;
 use utoipa::ToSchema;
 
 use super::{Endpoint, Plan, Tally};
-use talus_commands::follow;
+use talus_commands::follow::{self, Follow};
 
 /// The source of a live migration.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -36,6 +36,36 @@ pub struct Progress {
     first: Stream,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     others: Vec<Stream>,
+    /// A decision that has not reached every data shard yet. Nothing is replicated meanwhile.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub transition: Option<Transition>,
+}
+
+/// A change that every data shard has to apply. A cutover or an abort is final.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Transition {
+    /// The shards block client writes.
+    Start,
+    /// The shards accept client writes.
+    Cutover,
+    /// The shards delete their keys and accept client writes.
+    Abort,
+}
+
+impl Transition {
+    /// Tells the operator that it is pending.
+    pub fn description(self) -> &'static str {
+        match self {
+            Self::Start => "the migration starts as soon as every shard is available",
+            Self::Cutover => {
+                "the cutover is committed and completes as soon as every shard is available"
+            }
+            Self::Abort => {
+                "the abort is committed and completes as soon as every shard is available"
+            }
+        }
+    }
 }
 
 /// The replication state of one master.
@@ -57,6 +87,9 @@ pub struct Stream {
     pub problem: Option<String>,
     /// Whether the problem is permanent.
     pub has_stopped: bool,
+    /// The first slot of each data shard that the stream writes to, and the number of steps that it has acknowledged.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shard_steps: Vec<(u16, u64)>,
 }
 
 impl Progress {
@@ -111,6 +144,12 @@ impl Progress {
         next
     }
 
+    /// The step that begins or ends a transition, and with it an epoch. It applies only in the current epoch.
+    pub fn enter(&self, transition: Option<Transition>) -> Follow {
+        let next = Self { epoch: rand::random(), transition, ..self.clone() };
+        Follow { expected: self.of_epoch(), progress: next.row(), ..Follow::default() }
+    }
+
     /// The sum of the applied offsets; none unless every stream has a complete copy.
     pub fn offset(&self) -> Option<u64> {
         self.streams().try_fold(0, |sum: u64, stream| {
@@ -123,10 +162,11 @@ impl Progress {
         self.streams().any(|stream| stream.has_stopped)
     }
 
-    /// The permanent problem, or else the first transient one.
+    /// The pending transition, or the permanent problem, or else the first transient one.
     pub fn problem(&self) -> Option<&str> {
         let stopped = self.streams().filter(|stream| stream.has_stopped);
-        stopped.chain(self.streams()).find_map(|stream| stream.problem.as_deref())
+        let of_stream = stopped.chain(self.streams()).find_map(|stream| stream.problem.as_deref());
+        self.transition.map(Transition::description).or(of_stream)
     }
 
     /// The data that any stream has skipped.

@@ -13,7 +13,7 @@ use storage::{Options, Shared, Store};
 use super::commands::Commands;
 use super::server::Server;
 use super::*;
-use talus_commands::follow::Follow;
+use talus_commands::follow::{Follow, ShardState, ShardStep};
 use talus_commands::rdb::{self, PART_WEIGHT, Part, Record};
 use talus_commands::{Error, attempt, feature_level, run};
 
@@ -193,13 +193,17 @@ struct Log {
 }
 
 impl Log {
-    /// One in which a migration has come so far.
-    fn begin(source: &Source, progress: &Progress) -> Self {
+    fn empty() -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let log = Self {
+        Self {
             store: Store::open(dir.path(), &Options::default(), &Shared::new(16 << 20)).unwrap(),
             _dir: dir,
-        };
+        }
+    }
+
+    /// One in which a migration has come so far.
+    fn begin(source: &Source, progress: &Progress) -> Self {
+        let log = Self::empty();
         let source = serde_json::to_vec(source).unwrap().into();
         let begin = Follow { progress: progress.row(), source, ..Follow::default() };
         assert_eq!(log.apply_at(4, &begin.into_request()), Reply::OK);
@@ -270,6 +274,7 @@ fn steps_apply_once_and_end_before_a_command_that_fails() {
     };
     let node = follow::Node {
         propose: &propose,
+        send: &|_| unreachable!("there are no data shards"),
         is_wanted: &|| true,
         source: &|| Ok((log.plan(), source.server.clone())),
         store: &|| Ok(log.store.clone()),
@@ -306,6 +311,56 @@ fn the_plan_is_replaced_only_from_level_5_and_only_if_unchanged() {
     let delayed = log.plan().update().into_request();
     assert_eq!(log.apply(&Follow::default().into_request()), Reply::OK);
     assert!(log.apply(&delayed).is_error());
+}
+
+#[test]
+fn repeated_and_delayed_steps_do_not_change_a_shard() {
+    let (log, id) = (Log::empty(), u64::MAX);
+    let accepts = |step: ShardStep| !log.apply(&step.into_request()).is_error();
+    let open = |id| ShardStep::Open { id, end: storage::SLOTS };
+    let abort = |id| ShardStep::Close { id, requests: vec![(0, request!["FLUSHALL"])] };
+    let increment = |expected: &'static str, mark: &'static str| ShardStep::Apply {
+        id,
+        stream: 3,
+        expected: expected.into(),
+        mark: mark.into(),
+        requests: vec![(0, request!["INCR", "a"])],
+    };
+    let state = || ShardState::from_reply(&log.apply(&ShardStep::Inspect.into_request())).unwrap();
+    assert!(log.apply_at(4, &open(id).into_request()).is_error());
+    assert!(accepts(abort(1)) && !accepts(open(1)), "an abort overtook the start");
+    assert!(!accepts(ShardStep::Open { id, end: 100 }), "the shard has other slots");
+    assert!(accepts(open(id)) && !accepts(open(2)));
+
+    let steps = [("", "x"), ("", "x"), ("x", "y"), ("", "x"), ("x", "z")];
+    assert_eq!(
+        steps.map(|(old, new)| accepts(increment(old, new))),
+        [true, true, true, false, false]
+    );
+    assert!(accepts(open(id)) && accepts(abort(1)));
+    assert_eq!((state().migration, state().mark(3)), (Some(id), Bytes::from("y")));
+
+    assert!(accepts(ShardStep::Close { id, requests: Vec::new() }) && accepts(abort(id)));
+    assert!(!accepts(increment("", "x")) && !accepts(open(2)));
+    assert_eq!((state().migration, state().mark(3)), (None, Bytes::new()));
+    assert_eq!(log.apply(&["GET", "a"].map(Bytes::from)), Reply::bulk("2"));
+}
+
+#[test]
+fn a_shard_that_was_rolled_back_is_detected() {
+    let log = Log::empty();
+    let progress = Progress::new(2).next(1, |stream| stream.shard_steps = vec![(0, 1)]);
+    let matches = || {
+        let state = ShardState::from_reply(&log.apply(&ShardStep::Inspect.into_request()));
+        follow::check_shard(&progress, 0, &state.unwrap()).is_ok()
+    };
+    let (id, mark) = (progress.id, Bytes::from(r#"{"token":7,"steps":1,"rewritten":1}"#));
+    let first = ShardStep::Apply { id, stream: 1, expected: Bytes::new(), mark, requests: vec![] };
+    for step in [ShardStep::Open { id, end: storage::SLOTS }, first] {
+        assert!(!matches());
+        assert_eq!(log.apply(&step.into_request()), Reply::OK);
+    }
+    assert!(matches());
 }
 
 #[test]

@@ -8,12 +8,13 @@
 
 mod cutover;
 mod leader;
+mod shards;
 mod start;
 
 use std::io;
 use std::time::Duration;
 
-use resp::Reply;
+use resp::{Reply, ReplyError};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
@@ -22,7 +23,7 @@ use talus_admin::migration::Order;
 use talus_admin::{Code, Done, Refusal};
 use talus_commands::follow::{Follow, OUTDATED};
 use talus_migrate::source::Survey;
-use talus_migrate::{Endpoint, Keyring, Phase, Plan, Progress, Status};
+use talus_migrate::{Endpoint, Keyring, Phase, Plan, Progress, Status, Transition};
 use talus_server::{Replica, Server};
 
 pub(super) use leader::run;
@@ -39,9 +40,30 @@ struct Migration<'m> {
 }
 
 impl Migration<'_> {
-    /// Its state on this node. Fails if it has ended, even if another migration has started since.
+    /// Its state on this node. Fails if it is ending or has ended, even if another migration has started since.
     fn load(&self) -> Result<(Plan, Progress), Refusal> {
-        load(self.replica).filter(|(_, progress)| progress.id == self.id).ok_or_else(none)
+        let (plan, progress) =
+            load(self.replica).filter(|(_, it)| it.id == self.id).ok_or_else(none)?;
+        match progress.transition {
+            None | Some(Transition::Start) => Ok((plan, progress)),
+            Some(ending) => Err(Refusal::new(Code::Conflict, ending.description())),
+        }
+    }
+
+    /// Its progress after a read barrier; none if it has ended.
+    async fn current(&self) -> Result<Option<Progress>, Refusal> {
+        Ok(latest(self.replica).await?.map(|(_, it)| it).filter(|it| it.id == self.id))
+    }
+
+    async fn propose(&self, step: Follow) -> Result<(), Refusal> {
+        propose(self.replica, &self.plan, step).await
+    }
+
+    /// Proposes a step that ends the epoch of `progress`. Returns false if the epoch has ended, but perhaps otherwise.
+    async fn propose_in_epoch(&self, progress: &Progress, step: Follow) -> Result<bool, Refusal> {
+        let Err(why) = self.propose(step).await else { return Ok(true) };
+        let is_unchanged = self.current().await?.is_some_and(|it| it.epoch == progress.epoch);
+        if is_unchanged { Err(why) } else { Ok(false) }
     }
 
     async fn at_source<T: Send + 'static>(
@@ -144,7 +166,8 @@ pub(super) async fn carry_out(server: &Server, order: Order) -> Result<Done, Ref
         (Order::Start(source), Some(migration)) => start::repeat(migration, *source).await?,
         (Order::Cutover(how), Some(migration)) => cutover::cut_over(migration, how).await?,
         (Order::Abort, Some(migration)) => cutover::abort(migration).await?,
-        (Order::Cutover(_) | Order::Abort, None) => return Err(none()),
+        (Order::Abort, None) => cutover::abort_leftovers(server, replica).await?,
+        (Order::Cutover(_), None) => return Err(none()),
     };
     for line in message.lines() {
         match line.strip_prefix("warning: ") {
@@ -155,14 +178,20 @@ pub(super) async fn carry_out(server: &Server, order: Order) -> Result<Done, Ref
     Ok(Done { message, id: None, index: None })
 }
 
-async fn propose(replica: &Replica, step: Follow) -> Result<(), Refusal> {
-    let Reply::Error(error) = replica.carry_out(step.into_request()).await else { return Ok(()) };
+async fn propose(replica: &Replica, plan: &Plan, step: Follow) -> Result<(), Refusal> {
+    match replica.carry_out(plan.request(step)).await {
+        Reply::Error(error) => Err(refusal(&error)),
+        _ => Ok(()),
+    }
+}
+
+fn refusal(error: &ReplyError) -> Refusal {
     let (code, text) = (error.code(), error.to_string());
     let refusal = match code.as_str() {
         "UNCERTAIN" => Refusal::new(Code::Timeout, text),
         "CLUSTERDOWN" => Refusal::new(Code::NoLeader, text),
         OUTDATED => Refusal::new(Code::Conflict, "the migration state changed during this request"),
-        _ => return Err(Refusal::new(Code::Conflict, text.trim_start_matches("ERR "))),
+        _ => return Refusal::new(Code::Conflict, text.trim_start_matches("ERR ")),
     };
-    Err(refusal.help("run talus migrate status to see the current state"))
+    refusal.help("run talus migrate status to see the current state")
 }

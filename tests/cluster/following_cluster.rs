@@ -11,7 +11,7 @@ use super::redis_cluster::RedisCluster;
 use super::sources::{Source, expect, redis, valkey};
 use crate::processes::{Cluster, Node, flat, until};
 
-fn start(source: &RedisCluster, node: &Node) {
+pub fn start(source: &RedisCluster, node: &Node) {
     let masters = format!("all {} masters", source.masters.len());
     expect(node, &format!("migrate start {}", source.url()), 0, &[&masters]);
     await_no_lag(node);
@@ -24,19 +24,19 @@ fn keys(listed: &str) -> Vec<&str> {
 }
 
 #[track_caller]
-fn assert_same_keys(source: &RedisCluster, node: &Node) {
+pub fn assert_same_keys(source: &RedisCluster, node: &Node) {
     let listed = Vec::from_iter(source.masters.iter().map(|master| master.say("KEYS *")));
     assert_eq!(keys(&node.say("KEYS *")), keys(&listed.join(" ")));
 }
 
-fn load_library(server: &Source, name: &str) {
+pub fn load_library(server: &Source, name: &str) {
     let code =
         format!("#!lua name={name}\nredis.register_function('{name}', function() return 1 end)");
     assert_eq!(flat(&server.client().request(&["FUNCTION", "LOAD", &code]).unwrap()), name);
 }
 
 /// Increments a key, following redirects, until the source is blocked or gone. Returns the last acknowledged value.
-fn increment_until_blocked(port: u16, key: &str) -> i64 {
+pub fn increment_until_blocked(port: u16, key: &str) -> i64 {
     let (mut client, mut value) = (Client::connect(("127.0.0.1", port)).unwrap(), 0);
     loop {
         match client.request(&["INCR", key]).unwrap() {

@@ -13,12 +13,15 @@
 //! * Log time stands still. A key ends when the source deletes it: until then that may have given it a later deadline,
 //!   which is still on its way.
 
+mod shard;
+
 use bytes::Bytes;
 use resp::{Reply, ReplyError, Request};
 use storage::{Restrictions, Txn, View};
 
 use crate::errors::refuse;
 use crate::{Args, COMPATIBILITY_LEVEL, Error, Parse, Result, Write, restrictions};
+pub use shard::{ShardState, ShardStep};
 
 const PROGRESS_ROW: &[u8] = b"migration";
 const SOURCE_ROW: &[u8] = b"migration:source";
@@ -48,7 +51,10 @@ pub fn is_on(view: &View<'_>) -> storage::Result<bool> {
 
 /// Whether a request may begin or end one.
 pub fn is_step(request: &[Bytes]) -> bool {
-    request.first().is_some_and(|name| name.eq_ignore_ascii_case(b"TALUS.FOLLOW"))
+    request.first().is_some_and(|name| {
+        name.eq_ignore_ascii_case(b"TALUS.FOLLOW")
+            || name.eq_ignore_ascii_case(shard::NAME.as_bytes())
+    })
 }
 
 /// Its source and its progress.
@@ -60,12 +66,7 @@ pub fn rows(view: &View<'_>) -> storage::Result<Option<(Bytes, Bytes)>> {
 impl Parse for Follow {
     fn parse(args: &mut Args<'_>) -> Result<Self, ReplyError> {
         let (expected, progress, source) = (args.bytes()?, args.bytes()?, args.bytes()?);
-        let mut requests = Vec::new();
-        while !args.is_empty() {
-            let (db, count) = (args.database()?, args.number_or(ReplyError::NotPositive)?);
-            requests.push((db, args.take(count)?));
-        }
-        Ok(Self { expected, progress, source, requests })
+        Ok(Self { expected, progress, source, requests: parse_requests(args)? })
     }
 }
 
@@ -82,7 +83,7 @@ impl Write for Follow {
             None if !self.source.is_empty() => self.begin(txn)?,
             _ => return Err(outdated()),
         }
-        self.run_all(txn)?;
+        run_all(txn, &self.requests)?;
         if self.progress.is_empty() {
             [PROGRESS_ROW, SOURCE_ROW].into_iter().for_each(|row| txn.delete_system(row));
         } else {
@@ -96,10 +97,7 @@ impl Follow {
     /// As it is proposed.
     pub fn into_request(self) -> Request {
         let mut words = vec!["TALUS.FOLLOW".into(), self.expected, self.progress, self.source];
-        for (db, request) in self.requests {
-            words.extend([db.to_string().into(), request.len().to_string().into()]);
-            words.extend(request);
-        }
+        push_requests(&mut words, self.requests);
         words
     }
 
@@ -120,16 +118,32 @@ impl Follow {
         txn.put_system(SOURCE_ROW, &self.source);
         Ok(Reply::OK)
     }
+}
 
-    fn run_all(&self, txn: &mut Txn<'_>) -> Result<()> {
-        let lookups = self.requests.iter().flat_map(|(db, it)| crate::lookups(*db, it));
-        txn.read_ahead(self.requests.len(), lookups);
-        let of_entry = txn.restrictions;
-        txn.restrictions = Restrictions { is_following: false, ..of_entry };
-        let done = self.requests.iter().try_for_each(|(db, request)| run(txn, *db, request));
-        txn.restrictions = of_entry;
-        done
+fn parse_requests(args: &mut Args<'_>) -> Result<Vec<(u32, Request)>, ReplyError> {
+    let mut requests = Vec::new();
+    while !args.is_empty() {
+        let (db, count) = (args.database()?, args.number_or(ReplyError::NotPositive)?);
+        requests.push((db, args.take(count)?));
     }
+    Ok(requests)
+}
+
+fn push_requests(words: &mut Request, requests: Vec<(u32, Request)>) {
+    for (db, request) in requests {
+        words.extend([db.to_string(), request.len().to_string()].map(Bytes::from));
+        words.extend(request);
+    }
+}
+
+fn run_all(txn: &mut Txn<'_>, requests: &[(u32, Request)]) -> Result<()> {
+    let lookups = requests.iter().flat_map(|(db, it)| crate::lookups(*db, it));
+    txn.read_ahead(requests.len(), lookups);
+    let of_entry = txn.restrictions;
+    txn.restrictions = Restrictions { is_following: false, ..of_entry };
+    let done = requests.iter().try_for_each(|(db, request)| run(txn, *db, request));
+    txn.restrictions = of_entry;
+    done
 }
 
 fn outdated() -> Error {

@@ -87,6 +87,18 @@ fn check_clock(connection: &mut Connection, log_time: Millis) -> io::Result<()> 
     }
 }
 
+/// Whether a promoted master, whose history is now `new`, had received the history `old` up to `offset`.
+pub fn has_inherited(source: &Endpoint, old: &str, new: &str, offset: u64) -> io::Result<bool> {
+    let info = Connection::open_within(source, REPLY_TIMEOUT)?.info("replication")?;
+    let value = |name: &'static str| {
+        info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
+    };
+    let first_own = value("second_repl_offset").and_then(|it| it.parse::<u64>().ok());
+    Ok(value("master_replid") == Some(new)
+        && value("master_replid2") == Some(old)
+        && first_own.is_some_and(|first_own| offset < first_own))
+}
+
 /// What stands before the data of a copy.
 pub fn end_of_copy(input: &mut impl BufRead) -> io::Result<End> {
     let line = line(input)?;

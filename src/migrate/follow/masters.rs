@@ -70,7 +70,7 @@ impl<'m> Masters<'m> {
         {
             cluster.nodes = topology.contacts().to_vec();
             // If this fails, the next poll repeats it.
-            (self.session.node.propose)(plan.update().into_request());
+            (self.session.node.propose)(plan.request(plan.update()));
         }
         Ok(topology)
     }

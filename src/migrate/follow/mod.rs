@@ -3,12 +3,13 @@
 //! What a master sends is proposed in steps. Each step names the progress record that it continues and carries the
 //! next one, with the replication ID and offset of every stream. The log applies it only if the named record is still
 //! current (`TALUS.FOLLOW`). After any failure or leader change, each stream therefore resumes from the record. An
-//! incomplete copy has no offset and starts again.
+//! incomplete copy has no offset and starts again. With shards, the record is in the system shard and the keys are
+//! not; `targets` describes how they stay in step.
 //!
 //! Invariants
 //! * A recorded offset is at the end of a command or transaction.
 //! * A master is sent an offset only after it is committed.
-//! * No command of a stream is applied after one that failed.
+//! * No shard applies a command of a stream after one that failed there.
 //! * A stream changes only the keys in its own slots, so the order between streams does not matter.
 
 mod link;
@@ -16,6 +17,7 @@ mod masters;
 mod scope;
 mod session;
 mod stream;
+mod targets;
 
 use std::io;
 use std::sync::Arc;
@@ -27,11 +29,17 @@ use super::{Endpoint, Plan, Progress};
 use masters::Masters;
 use scope::Scope;
 use session::Session;
+pub use targets::check_shard;
+
+/// Requests for data shards, each with the first slot of its shard.
+pub type Addressed = Vec<(u16, Request)>;
 
 /// What replication needs from its node.
 pub struct Node<'n> {
-    /// Applies a request through the log.
+    /// Applies a request through the log of the system shard.
     pub propose: &'n (dyn Fn(Request) -> Reply + Sync),
+    /// Applies requests through the logs of their shards, concurrently.
+    pub send: &'n (dyn Fn(Addressed) -> Vec<Reply> + Sync),
     /// Whether the node still leads, and this migration still runs.
     pub is_wanted: &'n (dyn Fn() -> bool + Sync),
     /// The current plan, and its endpoint with credentials.
@@ -63,7 +71,7 @@ pub struct Limits {
 
 /// Replicates from `progress` on, and returns why that ended. Transient errors are recorded and retried.
 pub fn follow(node: &Node<'_>, plan: &Plan, progress: Progress) -> io::Error {
-    let session = Session::new(node, progress);
+    let session = Session::new(node, plan, progress);
     let masters = Masters::new(&session, plan);
     std::thread::scope(|threads| {
         for scope in Scope::all(plan) {

@@ -1,6 +1,7 @@
 //! Confines a replication stream to the data of its master.
 
 use std::io;
+use std::ops::Range;
 
 use resp::Request;
 
@@ -13,7 +14,7 @@ use talus_commands::rdb::Record;
 pub struct Scope<'s> {
     /// The position of the stream in the progress record.
     pub index: usize,
-    /// None if this is the only stream.
+    /// None if this is the only stream of an unsharded cluster.
     pub slots: Option<&'s Slots>,
     pub skips_unknown_commands: bool,
 }
@@ -29,7 +30,11 @@ impl<'s> Scope<'s> {
     pub fn all(plan: &'s Plan) -> Vec<Self> {
         let skips_unknown_commands = plan.skips_unknown_commands;
         let scope = |(index, slots)| Self { index, slots, skips_unknown_commands };
-        match plan.cluster.as_ref().filter(|cluster| cluster.layout.len() > 1) {
+        match plan
+            .cluster
+            .as_ref()
+            .filter(|cluster| cluster.layout.len() > 1 || !plan.shards.is_empty())
+        {
             Some(cluster) => cluster.layout.iter().map(Some).enumerate().map(scope).collect(),
             None => vec![scope((0, None))],
         }
@@ -38,6 +43,13 @@ impl<'s> Scope<'s> {
     /// Every master has its own copy of the function libraries, so only the first stream replicates them.
     pub fn has_functions(&self) -> bool {
         self.index == 0
+    }
+
+    /// The stream's slots within a shard.
+    pub fn ranges_in(&self, shard: &Range<u16>) -> Vec<Range<u16>> {
+        let own = self.slots.map_or(std::slice::from_ref(shard), |slots| slots.ranges());
+        let clipped = own.iter().map(|it| it.start.max(shard.start)..it.end.min(shard.end));
+        clipped.filter(|it| it.start < it.end).collect()
     }
 
     /// Whether a record of a full copy belongs to this stream.

@@ -8,12 +8,14 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::{Migration, latest, propose};
+use super::{Migration, latest, none, shards};
 use talus_admin::{Code, Refusal};
 use talus_base::clock::unix_seconds;
+use talus_commands::COMPATIBILITY_LEVEL;
 use talus_commands::follow::Follow;
 use talus_migrate::source::{self, Survey};
-use talus_migrate::{Cutover, Progress, Stage, follow};
+use talus_migrate::{Cutover, Progress, Stage, Transition, follow};
+use talus_server::{Replica, Server};
 
 /// How long a cutover waits for replication to catch up, each time that it does.
 const CATCH_UP_MAX: Duration = Duration::from_secs(15);
@@ -29,6 +31,34 @@ const RESET_MANUALLY: &str = "if the migration has ended and clients should keep
      reset its min-replicas-to-write";
 
 pub(super) async fn cut_over(migration: &Migration<'_>, how: Cutover) -> Result<String, Refusal> {
+    let committed =
+        migration.current().await?.filter(|it| it.transition == Some(Transition::Cutover));
+    let (last, notes) = match committed {
+        Some(last) => (last, String::new()),
+        None => commit_cutover(migration, how).await?,
+    };
+    if how == Cutover::Stop {
+        // It refuses writes either way.
+        let _ = migration.at_source(source::retire).await;
+    }
+    let finished = shards::finish_transition(migration).await;
+    finished.map_err(|why| why.help(Transition::Cutover.description()))?;
+    let reached = match last.streams().count() {
+        1 => format!("offset {} of", last.offset().unwrap_or_default()),
+        masters => format!("replicated the {masters} masters of the Redis Cluster at"),
+    };
+    Ok(format!(
+        "clients may turn to this cluster: it has {reached} {}{notes}{}",
+        migration.plan.server,
+        last.left_out().lines("\nleft out").trim_end()
+    ))
+}
+
+/// Makes the cutover final. Returns the last progress, and notes for the operator.
+async fn commit_cutover(
+    migration: &Migration<'_>,
+    how: Cutover,
+) -> Result<(Progress, String), Refusal> {
     let (mut last, mut notes) = (migration.load()?.1, String::new());
     if last.offset().is_none() {
         let why = last.problem().map(|problem| format!(": {problem}")).unwrap_or_default();
@@ -46,24 +76,15 @@ pub(super) async fn cut_over(migration: &Migration<'_>, how: Cutover) -> Result<
         Cutover::Stopped => last = drain(migration).await?.0,
         Cutover::Stop => (last, notes) = stop_source(migration).await?,
     }
-    let step = Follow { expected: last.of_epoch(), ..Follow::default() };
-    let ended = propose(migration.replica, step).await;
-    if how == Cutover::Stop {
-        ended.map_err(left_blocked)?;
-        // It refuses writes either way.
-        let _ = migration.at_source(source::retire).await;
-    } else {
-        ended?;
-    }
-    let reached = match last.streams().count() {
-        1 => format!("offset {} of", last.offset().unwrap_or_default()),
-        masters => format!("replicated the {masters} masters of the Redis Cluster at"),
+    let step = match migration.plan.shards.is_empty() {
+        true => Follow { expected: last.of_epoch(), ..Follow::default() },
+        false => last.enter(Some(Transition::Cutover)),
     };
-    Ok(format!(
-        "clients may turn to this cluster: it has {reached} {}{notes}{}",
-        migration.plan.server,
-        last.left_out().lines("\nleft out").trim_end()
-    ))
+    match migration.propose(step).await {
+        Ok(()) => Ok((last, notes)),
+        Err(why) if how == Cutover::Stop => Err(left_blocked(why)),
+        Err(why) => Err(why),
+    }
 }
 
 /// Blocks and drains the source. Returns the final progress, and notes for the operator.
@@ -146,7 +167,7 @@ async fn advance(
             Refusal::new(Code::Conflict, "another cutover is running")
                 .help(format!("retry when it has ended, or after {UNBLOCK_SECONDS_MAX} seconds"))
         })?;
-        outcome = propose(migration.replica, plan.update()).await;
+        outcome = migration.propose(plan.update()).await;
         if !outcome.as_ref().is_err_and(|refusal| refusal.code == Code::Conflict) {
             break;
         }
@@ -159,7 +180,9 @@ async fn drain(migration: &Migration<'_>) -> Result<(Progress, Survey), Refusal>
     let deadline = Instant::now() + CATCH_UP_MAX;
     catch_up(migration, deadline).await?;
     migration.at_source(source::check_functions).await?;
-    catch_up(migration, deadline).await
+    let (progress, survey) = catch_up(migration, deadline).await?;
+    shards::confirm(migration, &progress).await?;
+    Ok((progress, survey))
 }
 
 /// Waits until everything is applied that the source's masters have now.
@@ -195,9 +218,7 @@ async fn catch_up(
 }
 
 pub(super) async fn abort(migration: &Migration<'_>) -> Result<String, Refusal> {
-    let step = Follow { requests: follow::delete_all(), ..Follow::default() };
-    let ended = propose(migration.replica, step).await;
-    ended.map_err(|refusal| refusal.help(format!("abort again; {RESET_MANUALLY}")))?;
+    commit_abort(migration).await?;
     let of_source = match migration.at_source(source::resume_writes).await {
         Ok(true) => "; the source accepts writes again".into(),
         Ok(false) => String::new(),
@@ -205,5 +226,45 @@ pub(super) async fn abort(migration: &Migration<'_>) -> Result<String, Refusal> 
             format!("; if a cut-over had begun, reset min-replicas-to-write at the source ({why})")
         }
     };
+    let finished = shards::finish_transition(migration).await;
+    finished.map_err(|why| why.help(format!("{}{of_source}", Transition::Abort.description())))?;
     Ok(format!("the migration has ended, and the cluster is empty again{of_source}"))
+}
+
+/// Succeeds only if no cutover can complete any more.
+async fn commit_abort(migration: &Migration<'_>) -> Result<(), Refusal> {
+    let unknown = |why: Refusal| why.help(format!("abort again; {RESET_MANUALLY}"));
+    let deleting = |step: Follow| Follow { requests: follow::delete_all(), ..step };
+    if migration.plan.shards.is_empty() {
+        return migration.propose(deleting(Follow::default())).await.map_err(unknown);
+    }
+    loop {
+        let progress =
+            migration.current().await.and_then(|it| it.ok_or_else(none)).map_err(unknown)?;
+        let step = match progress.transition {
+            None | Some(Transition::Start) => deleting(progress.enter(Some(Transition::Abort))),
+            Some(Transition::Abort) => return Ok(()),
+            Some(Transition::Cutover) => {
+                return Err(Refusal::new(Code::Conflict, "it is too late to abort")
+                    .help(Transition::Cutover.description()));
+            }
+        };
+        if migration.propose_in_epoch(&progress, step).await.map_err(unknown)? {
+            return Ok(());
+        }
+    }
+}
+
+/// Handles an abort while the system shard records no migration. A restored data shard may still be part of one.
+pub(super) async fn abort_leftovers(server: &Server, replica: &Replica) -> Result<String, Refusal> {
+    if !replica.current.load().is_split() || replica.level() < COMPATIBILITY_LEVEL {
+        return Err(none());
+    }
+    match shards::release_orphans(server).await? {
+        0 => Err(none()),
+        count => Ok(format!(
+            "shards that an earlier migration still blocked: {count}; they keep their keys and \
+             accept writes again"
+        )),
+    }
 }

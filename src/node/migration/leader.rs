@@ -8,10 +8,11 @@ use futures::executor::block_on;
 use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout};
 
-use super::{beside, keyring, load, no_thread, propose};
+use super::{Migration, beside, keyring, load, no_thread, propose, shards};
+use talus_base::config::Live;
 use talus_migrate::follow::{self, unwanted};
 use talus_migrate::{Plan, Progress};
-use talus_server::{Replica, Server};
+use talus_server::{Replica, Server, Shards};
 
 /// How often a node checks whether it leads a migration.
 const PERIOD: Duration = Duration::from_millis(200);
@@ -32,7 +33,13 @@ async fn replicate(server: &Arc<Server>) {
             && let Some((plan, progress)) = due(&replica)
         {
             let address = plan.server.to_string();
-            if let Some(why) = follow_while_due(server, replica, plan, progress).await {
+            let failure = if progress.transition.is_some() {
+                let migration = Migration { server, replica: &replica, id: progress.id, plan };
+                shards::finish_transition(&migration).await.err().map(|why| why.message)
+            } else {
+                follow_while_due(server, replica, plan, progress).await.map(|why| why.to_string())
+            };
+            if let Some(why) = failure {
                 tracing::warn!("the migration from {address} was interrupted: {why}");
                 sleep(RETRY).await;
             }
@@ -47,7 +54,7 @@ async fn refresh_credentials(server: &Server) {
         let replica = server.replica.load_full();
         if let Some((mut plan, _)) = led(&replica)
             && keyring(server).refresh(&mut plan)
-            && propose(&replica, plan.update()).await.is_ok()
+            && propose(&replica, &plan, plan.update()).await.is_ok()
         {
             tracing::info!("encrypted the migration credentials with the current cluster secrets");
         }
@@ -60,14 +67,14 @@ fn led(replica: &Replica) -> Option<(Plan, Progress)> {
 }
 
 fn due(replica: &Replica) -> Option<(Plan, Progress)> {
-    led(replica).filter(|(_, progress)| !progress.has_stopped())
+    led(replica).filter(|(_, progress)| progress.transition.is_some() || !progress.has_stopped())
 }
 
 fn has_fragments(replica: &Replica) -> bool {
     replica.level() >= talus_commands::COMPATIBILITY_LEVEL
 }
 
-fn limits(live: &talus_base::config::Live, replica: &Replica) -> follow::Limits {
+fn limits(live: &Live, replica: &Replica) -> follow::Limits {
     let config = live.now();
     follow::Limits {
         level: replica.level(),
@@ -76,6 +83,13 @@ fn limits(live: &talus_base::config::Live, replica: &Replica) -> follow::Limits 
         disk_reads: config.limits.request_disk_reads_max,
         string_bytes: config.server.bulk_bytes_max.0,
         unit_bytes: live.write_bytes_max(has_fragments(replica)),
+    }
+}
+
+async fn send_to(shards: &Shards, live: &Live, first: u16, request: resp::Request) -> resp::Reply {
+    match live.check_write_size(true, request.iter().map(|it| it.len()).sum()) {
+        Ok(()) => shards.carry_out_at(first, request).await,
+        Err(error) => error.into(),
     }
 }
 
@@ -90,7 +104,8 @@ async fn follow_while_due(
     let (id, running) = (progress.id, Arc::new(()));
     let log_time = replica.current.load().log_time();
     let (weak, wanted) = (Arc::downgrade(&replica), Arc::downgrade(&running));
-    let live = server.config.clone();
+    let (live, shards) = (server.config.clone(), Arc::downgrade(&server.shards.load_full()));
+    plan.shards.iter().for_each(|slots| _ = server.shards.load().learn(slots.start));
     let (server, runtime) = (Arc::downgrade(server), Handle::current());
     let mut ended = beside(move || {
         let propose = |request: resp::Request| match weak.upgrade() {
@@ -106,6 +121,15 @@ async fn follow_while_due(
             },
             None => talus_replication::router::uncertain().into(),
         };
+        let send = |requests: follow::Addressed| match shards.upgrade() {
+            Some(shards) => {
+                let _runtime = runtime.enter();
+                let sent =
+                    requests.into_iter().map(|(first, it)| send_to(&shards, &live, first, it));
+                block_on(futures::future::join_all(sent))
+            }
+            None => vec![talus_replication::router::uncertain().into(); requests.len()],
+        };
         let source = || {
             let (server, replica) = server.upgrade().zip(weak.upgrade()).ok_or_else(unwanted)?;
             let (plan, _) = load(&replica).filter(|(_, it)| it.id == id).ok_or_else(unwanted)?;
@@ -120,6 +144,7 @@ async fn follow_while_due(
         };
         let node = follow::Node {
             propose: &propose,
+            send: &send,
             is_wanted: &|| wanted.strong_count() > 0,
             source: &source,
             store: &store,
@@ -129,9 +154,10 @@ async fn follow_while_due(
         follow::follow(&node, &plan, progress)
     });
     loop {
-        if let Ok(why) = timeout(PERIOD, &mut ended).await {
+        let outcome = timeout(PERIOD, &mut ended).await;
+        led(&replica).filter(|(_, it)| it.id == id && it.transition.is_none())?;
+        if let Ok(why) = outcome {
             return Some(why.unwrap_or_else(|_| no_thread()));
         }
-        led(&replica).filter(|(_, progress)| progress.id == id)?;
     }
 }

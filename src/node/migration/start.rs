@@ -2,13 +2,13 @@
 
 use std::io;
 
-use super::{Migration, blocking, keyring, propose};
+use super::{Migration, blocking, keyring, shards};
 use talus_admin::{Code, Refusal};
 use talus_commands::follow::Follow;
 use talus_commands::{COMPATIBILITY_LEVEL, MIGRATION_LEVEL};
 use talus_migrate::source::{self, Survey};
 use talus_migrate::topology::Topology;
-use talus_migrate::{Keyring, Plan, Progress, Source};
+use talus_migrate::{Keyring, Plan, Progress, Source, Transition};
 use talus_server::{Replica, Server};
 
 pub(super) async fn start(
@@ -16,26 +16,49 @@ pub(super) async fn start(
     replica: &Replica,
     source: Source,
 ) -> Result<String, Refusal> {
-    if replica.current.load().is_split() {
-        let refusal =
-            Refusal::new(Code::Conflict, "live migration into a sharded cluster is not supported");
-        return Err(refusal.help("migrate into a new, unsharded cluster and split it afterwards"));
-    }
-    let level = replica.level();
-    if level < MIGRATION_LEVEL {
-        let refusal = Refusal::new(
-            Code::Conflict,
-            format!("live migration needs feature level {MIGRATION_LEVEL}"),
-        );
+    let (is_split, level) = (replica.current.load().is_split(), replica.level());
+    let (what, needed) = match is_split {
+        true => ("live migration into a sharded cluster", COMPATIBILITY_LEVEL),
+        false => ("live migration", MIGRATION_LEVEL),
+    };
+    if level < needed {
+        let refusal = Refusal::new(Code::Conflict, format!("{what} needs feature level {needed}"));
         return Err(refusal.help("run talus cluster status to see which nodes need an upgrade"));
     }
     let keyring = keyring(server);
-    let (step, message) = blocking(move || prepare(source, &keyring, level)).await?;
-    propose(replica, step).await.map(|()| message)
+    let (mut plan, mut progress, message) =
+        blocking(move || prepare(source, &keyring, level)).await?;
+    if is_split {
+        if plan.cluster.is_none() {
+            let why = format!(
+                "{} is not a Redis Cluster, so its commands can span the shards of this cluster",
+                plan.server
+            );
+            return Err(Refusal::new(Code::Conflict, why)
+                .help("migrate into a new, unsharded cluster and split it afterwards"));
+        }
+        plan.shards = shards::empty_layout(server).await?;
+        progress.transition = Some(Transition::Start);
+    }
+    let step = Follow { progress: progress.row(), source: plan.row(), ..Follow::default() };
+    let migration = Migration { server, replica, id: progress.id, plan };
+    migration.propose(step).await?;
+    finish(&migration).await.map(|()| message)
 }
 
-/// Inspects the source. Returns the first step and the message for the operator.
-fn prepare(source: Source, keyring: &Keyring, level: u32) -> io::Result<(Follow, String)> {
+/// Returns when every data shard blocks client writes.
+async fn finish(migration: &Migration<'_>) -> Result<(), Refusal> {
+    shards::finish_transition(migration).await?;
+    if migration.plan.shards.is_empty() || migration.load().is_ok() {
+        return Ok(());
+    }
+    let why = "the migration was canceled by a concurrent write, split or abort";
+    Err(Refusal::new(Code::Conflict, why)
+        .help("make sure that the cluster is empty, and start again"))
+}
+
+/// Inspects the source. Returns the initial state and the message for the operator.
+fn prepare(source: Source, keyring: &Keyring, level: u32) -> io::Result<(Plan, Progress, String)> {
     let endpoint = keyring.complete(source.server)?;
     let mut topology = Topology::discover(&endpoint)?;
     topology.check_complete()?;
@@ -65,7 +88,8 @@ fn prepare(source: Source, keyring: &Keyring, level: u32) -> io::Result<(Follow,
         _ => format!("all {masters} masters of the Redis Cluster at {endpoint}"),
     };
     Ok((
-        Follow { progress: Progress::new(masters).row(), source: plan.row(), ..Follow::default() },
+        plan,
+        Progress::new(masters),
         format!("the cluster follows {name}, and refuses writes until the cut-over{warnings}"),
     ))
 }
@@ -82,6 +106,7 @@ pub(super) async fn repeat(migration: &Migration<'_>, source: Source) -> Result<
     {
         return Err(exists);
     }
+    finish(migration).await?;
     let keyring = keyring(migration.server);
     let update = blocking(move || {
         let endpoint = keyring.complete(source.server)?;
@@ -96,7 +121,7 @@ pub(super) async fn repeat(migration: &Migration<'_>, source: Source) -> Result<
         None => Ok(format!("the cluster follows {address} already")),
         Some(_) if migration.replica.level() < COMPATIBILITY_LEVEL => Err(exists),
         Some((step, warnings)) => {
-            propose(migration.replica, step).await?;
+            migration.propose(step).await?;
             Ok(format!("the cluster follows {address} with the new credentials{warnings}"))
         }
     }
