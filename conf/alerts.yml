@@ -19,6 +19,23 @@ groups:
           summary: "{{ $value }} shards of {{ $labels.job }} have no leader, so their keys are unavailable."
           mend: "Find their voters with `talus cluster shards`, and start those nodes."
 
+      # The minimum ignores a node that is itself cut off from the others.
+      - alert: TalusShardsUnavailable
+        expr: min by (job) (talus_shards_unavailable) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} shards of {{ $labels.job }} have no quorum."
+          mend: "Start the unreachable nodes. If they are permanently lost, run `talus cluster recover`."
+
+      - alert: TalusShardsUnderReplicated
+        expr: max by (job) (talus_shards_under_replicated) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} shards of {{ $labels.job }} have a missing, unreachable or damaged voter."
+          mend: "Find the affected replicas with `talus cluster shards`. A repair needs another node with free disk space."
+
       - alert: TalusReplicaDiverged
         expr: talus_diverged == 1
         labels: {severity: critical}
@@ -70,7 +87,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The leader cannot reach node {{ $labels.member }} of {{ $labels.job }}."
-          mend: "Start the node. If it is permanently lost, run `talus cluster remove {{ $labels.member }}`."
+          mend: "Start the node. If it is permanently lost and every shard has a quorum, run `talus cluster remove {{ $labels.member }}`."
 
       - alert: TalusMemberBehind
         expr: talus_raft_member_lag_entries > 10000 and talus_raft_member_silence_seconds < 60

@@ -1,6 +1,6 @@
 //! What is wrong with a cluster, and the command that mends it: the rules of `talus doctor` and `/v1/alerts`.
 
-use super::backend::{ClusterView, Health, MemberView, Quorum, State};
+use super::backend::{ClusterView, Health, MemberView, ShardSummary, State};
 use super::failure::Failure;
 use super::refusal::Refusal;
 use super::routes::{Backend, Output};
@@ -115,8 +115,13 @@ pub fn backups(state: impl Into<String>, is_any_verified: bool) -> Finding {
 /// All that a view tells, also what is in order.
 pub fn judge(view: &ClusterView) -> Vec<Finding> {
     let mut findings = vec![quorum(view), versions(view)];
+    findings.extend(view.shard_findings());
     let others = [
-        ("members", "all are healthy", view.members.iter().filter_map(member).collect()),
+        (
+            "members",
+            "all are healthy",
+            view.members.iter().filter_map(|it| member(view, it)).collect(),
+        ),
         ("network", "all running members can reach each other", unreached(view)),
         (
             "machines",
@@ -137,20 +142,28 @@ type Trouble = (String, Option<String>);
 
 fn quorum(view: &ClusterView) -> Finding {
     if view.health == Health::NoQuorum {
-        let mend = "start the missing voters; if they are permanently lost: talus cluster recover";
-        return Finding::failure("quorum", view.sentence(), mend);
+        return Finding::failure("quorum", view.sentence(), view.quorum_advice());
     }
-    let (finding, voters) = (Finding::ok("quorum", view.quorum.to_string()), view.quorum.voters);
+    let (shards, voters) = (view.shards.as_ref(), view.quorum.voters);
+    let finding = Finding::ok("quorum", format!("{}{}", view.quorum, ShardSummary::suffix(shards)));
     let why = match voters {
         1 => "one voter survives no failure".into(),
         _ => format!("{voters} voters tolerate no more failures than {}", voters - 1),
     };
+    let is_weak = voters == 1 || voters.is_multiple_of(2);
+    if view.members.iter().any(|member| member.joining) {
+        return finding.warn_if(is_weak, &why, "wait for the joining nodes to become voters");
+    }
+    if let Some(shards) = shards.filter(|it| it.weakest.is_some()) {
+        let is_configured = voters < 3 && shards.under_replicated.is_empty();
+        return finding.warn_if(is_configured, &why, "set shards.voters to 3 on every node");
+    }
     let any = view.members.iter().find(|member| member.id == view.node);
     let mend = format!(
         "add a voter on another machine: talus serve --join {}",
         any.map_or("", |it| &it.resp)
     );
-    finding.warn_if(voters == 1 || voters.is_multiple_of(2), &why, mend)
+    finding.warn_if(is_weak, &why, mend)
 }
 
 fn versions(view: &ClusterView) -> Finding {
@@ -171,19 +184,15 @@ fn versions(view: &ClusterView) -> Finding {
     )
 }
 
-fn member(member: &MemberView) -> Option<Trouble> {
+fn member(view: &ClusterView, member: &MemberView) -> Option<Trouble> {
     let MemberView { id, resp, state, .. } = member;
-    let mend = match state {
-        State::Healthy => return None,
-        State::CatchingUp => "wait for it to catch up: talus cluster status --watch".into(),
-        State::Drained => format!("talus cluster undrain {id}"),
-        State::Unreachable => {
-            format!("start the node; if it is permanently lost: talus cluster remove {id}")
-        }
-        State::Refused => format!("talus cluster remove {id}, and let it join again"),
-        State::Diverged => format!("talus cluster rebuild {id}"),
+    let repair = match member.repair_in_s.filter(|_| view.quorum.holds()) {
+        None => String::new(),
+        Some(0) => ", and its replicas are rebuilt as other nodes can take them".into(),
+        Some(seconds) => format!(", and its replicas are due for repair in {seconds} s"),
     };
-    Some((format!("node {id} at {resp} is {}", state.word()), Some(mend)))
+    let text = format!("node {id} at {resp} is {}{repair}", state.word());
+    Some((text, Some(view.member_advice(member)?)))
 }
 
 /// Members that run, and that another one does not reach where they say they are.
@@ -239,38 +248,6 @@ impl ClusterView {
             [] => None,
             [id] => Some(format!("node {id}")),
             ids => Some(format!("nodes {}", ids.join(", "))),
-        }
-    }
-
-    /// How the cluster is, in one sentence.
-    pub fn sentence(&self) -> String {
-        let members = self.members.len();
-        let is_away = |state: State| !state.takes_part() || state == State::Drained;
-        let away = self.members.iter().filter(|member| is_away(member.state)).count();
-        let behind = self.members.iter().filter(|member| member.state == State::CatchingUp).count();
-        let quorum = &self.quorum;
-        match self.health {
-            Health::Healthy => {
-                format!("healthy: {members} of {members} nodes, can lose {}", quorum.spare)
-            }
-            Health::Degraded if away + behind == 0 && is_log_time_ahead(&self.warnings) => {
-                format!("degraded: log time is ahead of the clocks, can lose {}", quorum.spare)
-            }
-            Health::Degraded if away + behind == 0 => {
-                let (short, spare) = (self.shards_short_of_voters, quorum.spare);
-                format!("degraded: {short} of the shards short of voters, can lose {spare}")
-            }
-            Health::Degraded => {
-                let spare = quorum.spare;
-                format!(
-                    "degraded: {away} of {members} nodes away, {behind} catching up, can lose {spare}"
-                )
-            }
-            Health::NoQuorum if quorum.holds() => "no leader yet".into(),
-            Health::NoQuorum => {
-                let Quorum { reachable, voters, needed, .. } = quorum;
-                format!("no quorum: {reachable} of {voters} voters there, {needed} needed")
-            }
         }
     }
 }

@@ -12,6 +12,7 @@ use super::listener::Peer;
 use super::refusal::{Code, Refusal};
 use super::routes::Backend;
 use super::sessions;
+use super::shards::SPLIT_PREVIEW_PATH;
 use axum::body::{Body, to_bytes};
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::Method;
@@ -70,31 +71,33 @@ pub async fn record(
     let draft = Arc::new(Draft { audit, entry: Mutex::new(entry) });
     request.extensions_mut().insert(Arc::clone(&draft));
     let is_of_commands = request.uri().path() == commands::PATH;
+    // A backup runs in the background and can still fail.
+    let success = if request.uri().path() == "/v1/backup/jobs" { "started" } else { "done" };
     let response = next.run(request).await;
     // Their replies are data, of which their handler tells what may be told.
     if is_of_commands && response.status().is_success() {
         return response;
     }
-    note_outcome(&draft, response).await
+    note_outcome(&draft, response, success).await
 }
 
 fn what(request: &Request) -> String {
     match (request.method(), request.uri().path()) {
         (&Method::POST, sessions::PATH) => "sign in".into(),
         (&Method::DELETE, sessions::PATH) => "sign out".into(),
-        (_, commands::PATH | "/v1/preflight") => String::new(),
+        (_, commands::PATH | "/v1/preflight" | SPLIT_PREVIEW_PATH) => String::new(),
         (method, _) => format!("{method} {}", request.uri()),
     }
 }
 
-async fn note_outcome(draft: &Draft, response: Response) -> Response {
+async fn note_outcome(draft: &Draft, response: Response, success: &str) -> Response {
     let (head, body) = response.into_parts();
     let Ok(body) = to_bytes(body, ANSWER_BYTES_MAX).await else {
         return Refusal::new(Code::Fault, "the response is too large").into_response();
     };
     let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
     draft.entry().outcome = match answer["code"].as_str() {
-        _ if head.status.is_success() => answer["message"].as_str().unwrap_or("done").into(),
+        _ if head.status.is_success() => answer["message"].as_str().unwrap_or(success).into(),
         Some("timeout") => "unknown: timed out".into(),
         code => format!("refused: {}", code.unwrap_or(head.status.as_str())),
     };

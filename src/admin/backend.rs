@@ -9,7 +9,7 @@ use super::digest::DigestView;
 use super::migration;
 use super::preflight::Preflight;
 use super::refusal::{Code, Refusal};
-use super::shards::{Reshard, ShardsView};
+use super::shards::{Reshard, ShardsView, SplitPreview};
 use super::stats::{Event, Stats};
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
@@ -20,6 +20,8 @@ use talus_base::config::live::Shown;
 use talus_commands::effects::{Page, Watch};
 use talus_commands::export::Format;
 use talus_server::Export;
+use talus_server::shards::tolerance::{Placement, Tolerance};
+pub use talus_server::shards::tolerance::{Quorum, ShardSummary};
 use utoipa::ToSchema;
 
 /// An answer that takes its time.
@@ -51,6 +53,10 @@ pub trait AdminBackend: Send + Sync + 'static {
 
     /// Changes what is to become of them.
     fn reshard(&self, asked: Reshard) -> Answer<'_, Done>;
+    /// What a split would do, or why it would be refused. Nothing changes.
+    fn preview_split(&self, _asked: Reshard) -> Answer<'_, SplitPreview> {
+        Box::pin(async { Err(Refusal::new(Code::Conflict, "this backend cannot preview splits")) })
+    }
 
     /// How the backups of the cluster are.
     fn backups(&self) -> Answer<'_, BackupView>;
@@ -288,10 +294,10 @@ pub struct Done {
 pub enum Health {
     /// Every member is reachable and up to date.
     Healthy,
-    /// The cluster is available, but a member is unreachable, lagging or drained, a shard has too few
-    /// voters, or log time is ahead of the clocks.
+    /// The cluster is available, but a member is unreachable, lagging or drained, a shard is
+    /// under-replicated or misplaced, or log time is ahead of the clocks.
     Degraded,
-    /// The cluster is unavailable: too few voters are reachable, or no leader is elected yet.
+    /// At least one shard is unavailable: too few voters are reachable, or no leader is elected yet.
     NoQuorum,
 }
 
@@ -375,6 +381,19 @@ pub struct MemberView {
     pub unheard: Vec<u64>,
     /// Current load. Older versions do not report it.
     pub load: Option<Load>,
+    /// Its `node.zone`, if set.
+    pub zone: Option<String>,
+    /// Whether it is a new learner that will promote itself.
+    #[serde(default)]
+    pub joining: bool,
+    /// Whether it is a learner that Talus promotes when the system shard needs another voter.
+    #[serde(default)]
+    pub standby: bool,
+    /// First slots of the shards whose replica on this member is damaged.
+    #[serde(default)]
+    pub damaged: Vec<u16>,
+    /// Seconds until the replicas of this unreachable member are due to be rebuilt on other nodes.
+    pub repair_in_s: Option<u64>,
 }
 
 /// A node's load.
@@ -390,34 +409,6 @@ pub struct Load {
     pub errors: u64,
     /// Allocated memory, in bytes.
     pub memory_bytes: u64,
-}
-
-/// Quorum size and remaining fault tolerance.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Quorum {
-    /// Number of voters. During a membership change, this describes the configuration closer to losing its
-    /// quorum.
-    pub voters: usize,
-    /// Voters required for a quorum.
-    pub needed: usize,
-    /// Voters that are reachable.
-    pub reachable: usize,
-    /// Additional voter failures that the cluster can tolerate.
-    pub spare: usize,
-}
-
-impl Quorum {
-    /// Of these voters, if those members are `there`.
-    pub fn of(voters: &[u64], there: impl Fn(&u64) -> bool) -> Self {
-        let reachable = voters.iter().filter(|id| there(id)).count();
-        let needed = voters.len() / 2 + 1;
-        Self { voters: voters.len(), needed, reachable, spare: reachable.saturating_sub(needed) }
-    }
-
-    /// Whether enough voters are there.
-    pub fn holds(&self) -> bool {
-        self.reachable >= self.needed
-    }
 }
 
 /// The cluster, seen from one node.
@@ -442,8 +433,10 @@ pub struct ClusterView {
     /// Members that block a higher feature level: they run an older version, are unreachable, or hold the level with
     /// `node.feature_level_max`.
     pub level_held_up_by: Vec<u64>,
-    /// The quorum.
+    /// The quorum of the weakest shard.
     pub quorum: Quorum,
+    /// The health of the data shards; null if the cluster is not sharded.
+    pub shards: Option<ShardSummary>,
     /// Number of shards with fewer voters than configured, although enough nodes exist.
     #[serde(default)]
     pub shards_short_of_voters: usize,
@@ -480,8 +473,10 @@ pub struct ClusterFacts {
     pub level: u32,
     /// See `ClusterView`.
     pub commit_p99_us: Option<u64>,
-    /// The sets of voters: of each shard one, or two while its membership changes.
+    /// The voter sets of the system shard: one, or two while its membership changes.
     pub voter_sets: Vec<Vec<u64>>,
+    /// The data shards.
+    pub shards: Vec<Placement>,
     /// See `ClusterView`.
     pub shards_short_of_voters: usize,
     /// See `ClusterView`.
@@ -493,10 +488,13 @@ pub struct ClusterFacts {
 impl ClusterFacts {
     /// The quorum if only the members count that are `there`.
     pub fn quorum(&self, there: impl Fn(&MemberView) -> bool) -> Quorum {
-        let there = |id: &u64| self.member(*id).is_some_and(&there);
-        let quorums = self.voter_sets.iter().map(|voters| Quorum::of(voters, there));
-        let distance = |quorum: &Quorum| quorum.reachable as isize - quorum.needed as isize;
-        quorums.min_by_key(distance).unwrap_or_else(|| Quorum::of(&[], there))
+        self.tolerance(there).quorum
+    }
+
+    /// The fault tolerance if only the members count that are `there`.
+    #[doc(hidden)]
+    pub fn tolerance(&self, there: impl Fn(&MemberView) -> bool) -> Tolerance {
+        Tolerance::of(&self.voter_sets, &self.shards, |id| self.member(*id).is_some_and(&there))
     }
 
     /// A member, if there is one with this id.
@@ -507,8 +505,8 @@ impl ClusterFacts {
 
 impl From<ClusterFacts> for ClusterView {
     fn from(facts: ClusterFacts) -> ClusterView {
-        let quorum = facts.quorum(|member| member.state.takes_part());
-        let health = health(&quorum, &facts);
+        let Tolerance { quorum, shards } = facts.tolerance(|member| member.state.takes_part());
+        let health = health(&quorum, shards.as_ref(), &facts);
         let known = facts.members.iter().map(|member| (member.id, member.level));
         let level_held_up_by = held_up_by(facts.level, known);
         let ClusterFacts { cluster, name, node, leader, term, committed, level, .. } = facts;
@@ -524,6 +522,7 @@ impl From<ClusterFacts> for ClusterView {
             level,
             level_held_up_by,
             quorum,
+            shards,
             shards_short_of_voters: facts.shards_short_of_voters,
             health,
             commit_p99_us,
@@ -544,11 +543,12 @@ pub fn held_up_by(level: u32, known: impl Iterator<Item = (u64, Option<u32>)> + 
     }
 }
 
-fn health(quorum: &Quorum, facts: &ClusterFacts) -> Health {
-    let healthy = |member: &MemberView| member.state == State::Healthy;
+fn health(quorum: &Quorum, shards: Option<&ShardSummary>, facts: &ClusterFacts) -> Health {
+    let healthy = |member: &MemberView| member.state == State::Healthy && member.damaged.is_empty();
     if facts.leader.is_none() || !quorum.holds() {
         Health::NoQuorum
     } else if facts.members.iter().all(healthy)
+        && shards.is_none_or(|it| it.under_replicated.is_empty() && it.misplaced.is_empty())
         && facts.shards_short_of_voters == 0
         && !is_log_time_ahead(&facts.warnings)
     {

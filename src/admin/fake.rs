@@ -42,6 +42,11 @@ fn member(id: u64, role: Role, state: State) -> MemberView {
         level: Some(1),
         unheard: Vec::new(),
         load: None,
+        zone: None,
+        joining: false,
+        standby: false,
+        damaged: Vec::new(),
+        repair_in_s: None,
     }
 }
 
@@ -60,6 +65,7 @@ pub(crate) fn facts(states: &[State]) -> ClusterFacts {
         level: 1,
         commit_p99_us: Some(2100),
         voter_sets: vec![members.iter().map(|member| member.id).collect()],
+        shards: Vec::new(),
         shards_short_of_voters: 0,
         warnings: Vec::new(),
         members,

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use axum::body::{Body, HttpBody, to_bytes};
+use axum::body::{Body, BodyDataStream, HttpBody};
 use axum::extract::{ConnectInfo, Request, State};
-use axum::http::{HeaderValue, header};
+use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use futures::StreamExt;
@@ -43,29 +43,53 @@ pub async fn receive(
     if slot.is_contended() { closing(response) } else { response }
 }
 
-async fn buffered(request: Request, time_max: Duration) -> Result<Request, Refusal> {
-    let refusal = |message: String| {
-        Refusal::new(Code::BadRequest, message)
-            .help(format!("send a complete body of at most {BODY_BYTES_MAX} bytes"))
-    };
+/// A refusal with its HTTP status. An oversized body has the code `bad_request`, but the status 413.
+type Rejection = (StatusCode, Refusal);
+
+async fn buffered(request: Request, time_max: Duration) -> Result<Request, Rejection> {
     let (head, body) = request.into_parts();
     let announced = body.size_hint().lower();
     if announced > BODY_BYTES_MAX as u64 {
         // With `Expect`, reading would ask the client to send the body.
         if !head.headers.contains_key(header::EXPECT) {
-            let discard = body.into_data_stream().all(|it| std::future::ready(it.is_ok()));
-            tokio::spawn(timeout(LINGER, discard));
+            discard(body.into_data_stream());
         }
-        return Err(refusal(format!("the request body of {announced} bytes is too large")));
+        let message = format!("the request body of {announced} bytes is too large");
+        return Err(bad_body(StatusCode::PAYLOAD_TOO_LARGE, message));
     }
-    match timeout(time_max, to_bytes(body, BODY_BYTES_MAX)).await {
-        Ok(Ok(body)) => Ok(Request::from_parts(head, body.into())),
-        Ok(Err(error)) => Err(refusal(format!("cannot read the request body: {error}"))),
-        Err(_) => Err(Refusal::new(
-            Code::Timeout,
-            "the request body did not arrive within admin.request_timeout_ms; nothing was done",
-        )),
+    let Ok(body) = timeout(time_max, read(body.into_data_stream())).await else {
+        let message =
+            "the request body did not arrive within admin.request_timeout_ms; nothing was done";
+        return Err((Code::Timeout.status(), Refusal::new(Code::Timeout, message)));
+    };
+    Ok(Request::from_parts(head, Body::from(body?)))
+}
+
+async fn read(mut chunks: BodyDataStream) -> Result<Vec<u8>, Rejection> {
+    let mut body = Vec::new();
+    while let Some(chunk) = chunks.next().await {
+        let chunk = chunk.map_err(|error| {
+            bad_body(StatusCode::BAD_REQUEST, format!("cannot read the request body: {error}"))
+        })?;
+        if body.len() + chunk.len() > BODY_BYTES_MAX {
+            discard(chunks);
+            return Err(bad_body(
+                StatusCode::PAYLOAD_TOO_LARGE,
+                "the request body is too large".into(),
+            ));
+        }
+        body.extend_from_slice(&chunk);
     }
+    Ok(body)
+}
+
+fn discard(chunks: BodyDataStream) {
+    tokio::spawn(timeout(LINGER, chunks.all(|it| std::future::ready(it.is_ok()))));
+}
+
+fn bad_body(status: StatusCode, message: String) -> Rejection {
+    let help = format!("send a complete body of at most {BODY_BYTES_MAX} bytes");
+    (status, Refusal::new(Code::BadRequest, message).help(help))
 }
 
 fn closing(response: impl IntoResponse) -> Response {

@@ -24,6 +24,7 @@ pub mod failure;
 #[cfg(test)]
 mod fake;
 mod gates;
+mod health;
 mod intake;
 mod listener;
 mod local;

@@ -1,6 +1,7 @@
 //! What a change would do to the quorum, said before it is made.
 
-use super::backend::{Action, ClusterFacts, MemberView, Quorum, State};
+use super::backend::{Action, ClusterFacts, MemberView, Quorum, ShardSummary, State};
+use super::shards::Move;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use utoipa::ToSchema;
@@ -17,49 +18,72 @@ pub struct Preflight {
     pub after: Quorum,
     /// The consequence of forcing an operation that would otherwise be refused.
     pub loss: Option<String>,
+    /// The current health of the data shards; null if the cluster is not sharded.
+    pub shards_before: Option<ShardSummary>,
+    /// Their health after the operation and its replica moves. Zone placement is not predicted.
+    pub shards_after: Option<ShardSummary>,
 }
 
 impl Preflight {
-    /// Of an action in a cluster with these facts.
-    pub fn of(action: &Action, mut facts: ClusterFacts, message: String) -> Preflight {
+    /// Predicts the effect of an action that moves no replicas.
+    pub fn of(action: &Action, facts: ClusterFacts, message: String) -> Preflight {
+        Self::with_moves(action, facts, message, &[])
+    }
+
+    /// Predicts the effect of an action and of the replica moves that it causes.
+    #[doc(hidden)]
+    pub fn with_moves(
+        action: &Action,
+        mut facts: ClusterFacts,
+        message: String,
+        moves: &[Move],
+    ) -> Preflight {
         let is_drain = matches!(action, Action::Drain { .. } | Action::Undrain { .. });
         let there =
             |it: &MemberView| it.state.takes_part() && !(is_drain && it.state == State::Drained);
-        let before = facts.quorum(there);
+        let before = facts.tolerance(there);
         let (goes, comes) = action.votes();
-        let is_orderly = matches!(action, Action::Remove { force: false, .. });
-        let mut heirs =
-            facts.voter_sets.first().filter(|_| is_orderly).cloned().unwrap_or_default();
-        heirs.retain(|id| facts.member(*id).is_some_and(there));
-        for voters in
-            facts.voter_sets.iter_mut().filter(|it| goes.is_none_or(|id| it.contains(&id)))
-        {
-            // The replica of a shard first moves to a node that has none.
-            let heir = heirs.iter().copied().find(|id| !voters.contains(id));
-            voters.retain(|id| ![goes, comes].contains(&Some(*id)));
-            voters.extend(comes.or(heir));
+        for voters in &mut facts.voter_sets {
+            swap(voters, goes, comes);
         }
-        let after = facts.quorum(|member| match *action {
+        let removed = goes.filter(|_| !matches!(action, Action::Demote { .. }));
+        let up = Vec::from_iter(facts.members.iter().filter(|it| there(it)).map(|it| it.id));
+        // Only a shard with a quorum can change its voters.
+        for shard in facts.shards.iter_mut().filter(|it| it.quorum(|id| up.contains(id)).holds()) {
+            for it in moves.iter().filter(|it| it.shard == shard.first) {
+                swap(&mut shard.voters, it.from, it.to);
+            }
+            if shard.quorum(|id| up.contains(id) && Some(*id) != removed).holds() {
+                swap(&mut shard.voters, removed, None);
+            }
+        }
+        let after = facts.tolerance(|member| match *action {
             Action::Drain { id, .. } if id == member.id => false,
             Action::Undrain { id } if id == member.id => member.state.takes_part(),
-            _ => there(member),
+            _ => there(member) && Some(member.id) != removed,
         });
-        Preflight { message, before, after, loss: None }
+        Preflight {
+            message,
+            before: before.quorum,
+            after: after.quorum,
+            loss: None,
+            shards_before: before.shards,
+            shards_after: after.shards,
+        }
     }
+}
+
+fn swap(voters: &mut Vec<u64>, old: Option<u64>, new: Option<u64>) {
+    voters.retain(|id| ![old, new].contains(&Some(*id)));
+    voters.extend(new);
 }
 
 impl fmt::Display for Preflight {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Preflight { message, before, after, loss } = self;
-        writeln!(f, "{message}\n now:        {before}\n afterwards: {after}")?;
+        let Preflight { message, before, after, loss, shards_before, shards_after } = self;
+        writeln!(f, "{message}")?;
+        writeln!(f, " now:        {before}{}", ShardSummary::suffix(shards_before.as_ref()))?;
+        writeln!(f, " afterwards: {after}{}", ShardSummary::suffix(shards_after.as_ref()))?;
         loss.iter().try_for_each(|loss| writeln!(f, " ! {loss}"))
-    }
-}
-
-impl fmt::Display for Quorum {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Quorum { voters, needed, reachable, spare } = self;
-        write!(f, "{reachable} of {voters} voters there, {needed} needed: ")?;
-        if self.holds() { write!(f, "can lose {spare}") } else { f.write_str("no quorum") }
     }
 }

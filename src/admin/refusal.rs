@@ -53,7 +53,7 @@ macro_rules! codes {
 }
 
 codes! {
-    /// The request is malformed.
+    /// The request is malformed. If its body is too large, the status is 413.
     BadRequest, BAD_REQUEST, "Nothing was done. `/api/openapi.json` describes every request.";
     /// The token or password is missing or wrong.
     Unauthorized, UNAUTHORIZED, "Nothing was done. Send `admin.token`, or a user and password.";

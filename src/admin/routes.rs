@@ -56,6 +56,7 @@ pub fn guarded() -> Router<Arc<dyn AdminBackend>> {
         .route("/v1/recover", post(recover))
         .route("/v1/shards", get(shards::shards))
         .route("/v1/shards/split", post(shards::split))
+        .route(shards::SPLIT_PREVIEW_PATH, post(shards::preview_split))
         .route("/v1/shards/balance", post(shards::balance).delete(shards::pause_balance))
         .route("/v1/shards/move", post(shards::move_replica).delete(shards::cancel_move))
         .route("/v1/backup", get(backup::backups))
@@ -111,6 +112,7 @@ pub fn guarded_for_readers() -> Router<Arc<dyn AdminBackend>> {
         recover,
         shards::shards,
         shards::split,
+        shards::preview_split,
         shards::balance,
         shards::pause_balance,
         shards::move_replica,

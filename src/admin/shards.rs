@@ -1,5 +1,7 @@
 //! The paths for shards. A change is answered when it is in the plan; whoever leads carries it out.
 
+use std::fmt;
+
 use axum::Json;
 use axum::extract::State;
 use serde::{Deserialize, Serialize};
@@ -8,6 +10,11 @@ use utoipa::ToSchema;
 use super::routes::{Backend, Input, Output};
 use super::{Code, Done, Refusal};
 pub use talus_server::shards::map::Move;
+pub use talus_server::shards::tolerance::Condition;
+use talus_server::shards::tolerance::named;
+
+/// The path of a split's dry run.
+pub const SPLIT_PREVIEW_PATH: &str = "/v1/shards/split/preview";
 
 /// A cluster's shards and the operations in progress.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -55,6 +62,15 @@ pub struct ShardView {
     pub requests_per_s: Option<u64>,
     /// The operation in progress, if any.
     pub doing: Option<String>,
+    /// The state of its replicas.
+    #[serde(default)]
+    pub condition: Condition,
+    /// Voters on nodes that are unreachable, out of service or removed.
+    #[serde(default)]
+    pub unreachable: Vec<u64>,
+    /// Voters whose replica is damaged.
+    #[serde(default)]
+    pub damaged: Vec<u64>,
 }
 
 /// What an operator asks for.
@@ -82,6 +98,42 @@ pub struct Split {
     pub at: Option<u16>,
 }
 
+impl Split {
+    fn asked(self) -> Result<Reshard, Refusal> {
+        match self {
+            Split { shards: Some(count), at: None } => Ok(Reshard::SplitInto(count)),
+            Split { shards: None, at: Some(slot) } => Ok(Reshard::SplitAt(slot)),
+            _ => Err(Refusal::new(Code::BadRequest, "set exactly one of `shards` and `at`")),
+        }
+    }
+}
+
+/// The predicted effect of a split.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SplitPreview {
+    /// Number of shards afterward.
+    pub shards: usize,
+    /// First slots of the new shards.
+    pub splits: Vec<u16>,
+    /// What changes for applications and operators.
+    pub changes: Vec<String>,
+}
+
+impl fmt::Display for SplitPreview {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { shards, splits, changes } = self;
+        if splits.is_empty() {
+            return writeln!(f, "nothing would change");
+        }
+        writeln!(
+            f,
+            "the cluster would have {shards} shards, after a split at {}",
+            named("slot", splits)
+        )?;
+        changes.iter().try_for_each(|change| writeln!(f, " ! {change}"))
+    }
+}
+
 /// Lists each shard's slots, size, load, leader, replicas and current activity.
 #[utoipa::path(get, path = "/v1/shards", responses((status = 200, body = ShardsView)))]
 pub(super) async fn shards(State(backend): Backend) -> Output<ShardsView> {
@@ -96,12 +148,21 @@ pub(super) async fn shards(State(backend): Backend) -> Output<ShardsView> {
     (status = 503, body = Refusal),
 ))]
 pub(super) async fn split(State(backend): Backend, split: Input<Split>) -> Output<Done> {
-    let asked = match split?.0 {
-        Split { shards: Some(count), at: None } => Reshard::SplitInto(count),
-        Split { shards: None, at: Some(slot) } => Reshard::SplitAt(slot),
-        _ => return Err(Refusal::new(Code::BadRequest, "set exactly one of `shards` and `at`")),
-    };
-    Ok(Json(backend.reshard(asked).await?))
+    Ok(Json(backend.reshard(split?.0.asked()?).await?))
+}
+
+/// Dry run: returns what a split would change, or why it would be refused.
+#[utoipa::path(post, path = "/v1/shards/split/preview", request_body = Split, responses(
+    (status = 200, body = SplitPreview),
+    (status = 400, body = Refusal),
+    (status = 409, body = Refusal),
+    (status = 503, body = Refusal),
+))]
+pub(super) async fn preview_split(
+    State(backend): Backend,
+    split: Input<Split>,
+) -> Output<SplitPreview> {
+    Ok(Json(backend.preview_split(split?.0.asked()?).await?))
 }
 
 /// Moves replicas one at a time until the nodes are balanced.

@@ -131,7 +131,7 @@ async fn requests_are_bounded() {
     let server = Server::start(Fake::default(), "").await;
     let large = format!(r#"{{"resp": "{}"}}"#, "x".repeat(BODY_BYTES_MAX));
     let (status, answer) = server.ask("POST /v1/members", &large).await;
-    assert_eq!((status, &answer["code"]), (400, &json!("bad_request")));
+    assert_eq!((status, &answer["code"]), (413, &json!("bad_request")));
     let server = Server::start(Fake { slow: true, ..Fake::default() }, "").await;
     let (status, answer) = server.ask("GET /v1/cluster", "").await;
     assert_eq!((status, &answer["code"]), (504, &json!("timeout")));
@@ -248,7 +248,7 @@ async fn every_path_is_described() {
     let (_, description) = server.ask("GET /api/openapi.json", "").await;
     let paths = description["paths"].as_object().expect("paths");
     let verbs: usize = paths.values().filter_map(Value::as_object).map(serde_json::Map::len).sum();
-    assert_eq!((paths.len(), verbs), (38, 45));
+    assert_eq!((paths.len(), verbs), (39, 46));
     for path in paths.keys() {
         let path = path.replace("{id}", "3");
         let statuses = [

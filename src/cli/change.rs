@@ -51,7 +51,7 @@ pub enum Change {
     /// Prepare a member for shutdown and wait until it is safe to stop. Until it restarts, it does not lead and
     /// reports not ready, but still serves its clients
     Drain(Risky),
-    /// Return a drained member to service
+    /// Return a drained member to service, and cancel its removal if that is still moving replicas
     Undrain(Target),
     /// Make a diverged member discard its data and rejoin with a new ID
     Rebuild(Target),

@@ -5,6 +5,7 @@ use super::change::{Change, Request, request};
 use super::client::Client;
 use super::say;
 use super::shards::{self, Reshard};
+use super::split;
 use super::table::{self, Align};
 use super::verify::Verified;
 use clap::{Args, Subcommand, ValueEnum};
@@ -16,7 +17,7 @@ use talus_admin::Preflight;
 use talus_admin::backend::{ClusterView, Done, Health};
 use talus_admin::digest::{DigestView, ReplicaDigest, ShardDigests};
 use talus_admin::failure::Failure;
-use talus_admin::shards::ShardsView;
+use talus_admin::shards::{ShardsView, SplitPreview};
 use talus_base::config::Sources;
 use talus_migrate::Endpoint;
 use ureq::http::Method;
@@ -175,6 +176,16 @@ impl Cluster {
     }
 
     fn reshard(&self, client: &Client, asked: &Reshard) -> Result<ExitCode, Failure> {
+        match (asked, asked.request()) {
+            (Reshard::Split { dry_run: true, .. }, Some((_, _, body))) => {
+                self.print(&split::preview(client, body)?, SplitPreview::to_string);
+                return Ok(ExitCode::SUCCESS);
+            }
+            (Reshard::Split { yes: false, .. }, Some((_, _, body))) => {
+                split::confirm(client, body)?
+            }
+            _ => {}
+        }
         match asked.request() {
             None => self.shards(client, shards::moves),
             Some((method, path, body)) if asked.waits() => {

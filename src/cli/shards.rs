@@ -10,7 +10,7 @@ use super::change::Request;
 use super::client::Client;
 use super::table::{self, Align, known, short, size};
 use talus_admin::failure::Failure;
-use talus_admin::shards::{Move, ShardView, ShardsView};
+use talus_admin::shards::{Condition, Move, ShardView, ShardsView};
 
 /// Between two looks at what is waited for.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -25,6 +25,12 @@ pub enum Reshard {
     Split {
         #[command(flatten)]
         place: Place,
+        /// List what the split would change, or why it would be refused, without making it
+        #[arg(long)]
+        dry_run: bool,
+        /// Skip the confirmation, which is requested only on a terminal
+        #[arg(long, short)]
+        yes: bool,
         #[command(flatten)]
         patience: Patience,
     },
@@ -176,8 +182,27 @@ fn row(shard: &ShardView) -> Vec<String> {
         known(shard.keys, short),
         known(shard.bytes, size),
         known(shard.requests_per_s, short),
-        shard.doing.clone().unwrap_or_else(|| "steady".into()),
+        state(shard),
     ]
+}
+
+fn state(shard: &ShardView) -> String {
+    let condition = match shard.condition {
+        Condition::Healthy => None,
+        Condition::Misplaced => Some("not spread over the zones"),
+        Condition::UnderReplicated => Some("under-replicated"),
+        Condition::Unavailable => Some("unavailable"),
+    };
+    let nodes =
+        |what: &str, ids: &[u64]| (!ids.is_empty()).then(|| format!("{what}: {}", list(ids)));
+    let parts = [
+        condition.map(String::from),
+        nodes("unreachable", &shard.unreachable),
+        nodes("damaged", &shard.damaged),
+        shard.doing.clone(),
+    ];
+    let parts = Vec::from_iter(parts.into_iter().flatten());
+    if parts.is_empty() { "steady".into() } else { parts.join("; ") }
 }
 
 fn list(nodes: &[u64]) -> String {

@@ -1,7 +1,7 @@
 //! The table of `talus cluster status`, and numbers as people read them.
 
 use std::io::{IsTerminal, Write};
-use talus_admin::backend::{ClusterView, Health, MemberView, Role, State};
+use talus_admin::backend::{ClusterView, Health, MemberView, Role, ShardSummary, State};
 use talus_base::units::scaled;
 pub use talus_base::units::size;
 
@@ -29,9 +29,17 @@ pub enum Align {
 
 /// The members, the quorum, what might be done next, and warnings.
 pub fn status(view: &ClusterView) -> String {
-    let members = view.members.iter().map(|member| row(view, member).to_vec()).collect();
-    let table = print(&COLUMNS, members);
-    let warnings: String = view.warnings.iter().map(|warning| format!(" ! {warning}\n")).collect();
+    let has_zones = view.members.iter().any(|member| member.zone.is_some());
+    let columns = COLUMNS.into_iter().chain(has_zones.then_some(("ZONE", Align::Left)));
+    let cells = |member: &MemberView| {
+        let zone = has_zones.then(|| member.zone.clone().unwrap_or_else(|| NONE.into()));
+        Vec::from_iter(row(view, member).into_iter().chain(zone))
+    };
+    let table = print(&Vec::from_iter(columns), view.members.iter().map(cells).collect());
+    let shards = view.shard_findings().into_iter();
+    let shards = shards.map(|it| format!("{}; {}", it.text, it.mend.unwrap_or_default()));
+    let warnings: String =
+        shards.chain(view.warnings.clone()).map(|it| format!(" ! {it}\n")).collect();
     format!("{table}{} {}\n{warnings}", busy(view), summary(view))
 }
 
@@ -98,10 +106,16 @@ pub fn role_word(role: Role) -> &'static str {
 
 fn summary(view: &ClusterView) -> String {
     let quorum = &view.quorum;
+    // With shards, the number does not follow from the list of members.
+    let shows_spare = view.shards.is_some() && quorum.holds();
+    let spare = if shows_spare { format!(", can lose {}", quorum.spare) } else { String::new() };
     let parts = [
         Some(format!(
-            "quorum {} of {} voters, {} there",
-            quorum.needed, quorum.voters, quorum.reachable
+            "quorum {} of {} voters, {} there{spare}{}",
+            quorum.needed,
+            quorum.voters,
+            quorum.reachable,
+            ShardSummary::suffix(view.shards.as_ref())
         )),
         Some(level(view)),
         view.recovered_from.as_ref().map(|lost| format!("recovered from cluster {lost}")),
@@ -117,29 +131,24 @@ fn level(view: &ClusterView) -> String {
     parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
 
+/// The most urgent advice, as the alerts give it.
 fn next(view: &ClusterView) -> Option<String> {
-    let member = |wanted: fn(&&MemberView) -> bool| view.members.iter().find(wanted);
-    let votes = |member: &MemberView| matches!(member.role, Role::Leader | Role::Voter);
-    if view.health == Health::NoQuorum && view.quorum.holds() {
-        return Some("wait for the election".into());
+    if view.health == Health::NoQuorum {
+        return Some(view.quorum_advice());
     }
-    if let Some(diverged) = member(|member| member.state == State::Diverged) {
-        return Some(format!("`talus cluster rebuild {}`", diverged.id));
+    let in_state = |state: State| view.members.iter().find(|member| member.state == state);
+    let states = [State::Diverged, State::Refused, State::Unreachable, State::Drained];
+    if let Some(member) = states.into_iter().find_map(in_state) {
+        return view.member_advice(member);
     }
-    if let Some(refused) = member(|member| member.state == State::Refused) {
-        return Some(format!("`talus cluster remove {}`, and let it join again", refused.id));
+    if let Some(member) = view.members.iter().find(|member| member.joining) {
+        return Some(format!("wait for node {}, which is joining", member.id));
     }
-    if let Some(away) = member(|member| member.state == State::Unreachable) {
-        let replace = format!(", or `talus cluster replace {} NEW`", away.id);
-        let can_replace = votes(away) && view.health != Health::NoQuorum;
-        return Some(format!("start node {}{}", away.id, if can_replace { &replace } else { "" }));
-    }
-    if let Some(drained) = member(|member| member.state == State::Drained) {
-        return Some(format!("restart node {0}, or `talus cluster undrain {0}`", drained.id));
-    }
-    let learner =
-        |member: &&MemberView| member.role == Role::Learner && member.state == State::Healthy;
-    member(learner).map(|learner| format!("`talus cluster promote {}`", learner.id))
+    let voters = view.members.iter().filter(|it| matches!(it.role, Role::Leader | Role::Voter));
+    let is_ready =
+        |it: &&MemberView| it.role == Role::Learner && it.state == State::Healthy && !it.standby;
+    let learner = view.members.iter().find(is_ready)?;
+    (voters.count() < raft::VOTERS_MAX).then(|| format!("`talus cluster promote {}`", learner.id))
 }
 
 /// `481022` as `481 022`.

@@ -148,3 +148,15 @@ tests:
     promql_expr_test:
       - {eval_time: 18m, expr: &BackupOld 'count(ALERTS{alertname="TalusBackupOld", alertstate="firing"})'}
       - {eval_time: 21m, expr: *BackupOld, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'talus_shards_unavailable{job="talus", instance="a"}', values: 0x4 2x20}
+    promql_expr_test:
+      - {eval_time: 4m, expr: &ShardsUnavailable 'count(ALERTS{alertname="TalusShardsUnavailable", alertstate="firing"})'}
+      - {eval_time: 8m, expr: *ShardsUnavailable, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'talus_shards_under_replicated{job="talus", instance="a"}', values: 0x4 2x20}
+    promql_expr_test:
+      - {eval_time: 15m, expr: &ShardsUnderReplicated 'count(ALERTS{alertname="TalusShardsUnderReplicated", alertstate="firing"})'}
+      - {eval_time: 23m, expr: *ShardsUnderReplicated, exp_samples: [{value: 1}]}

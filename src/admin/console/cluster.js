@@ -34,8 +34,26 @@ export function toneOf(state) {
   return { healthy: "good", degraded: "warn", catching_up: "warn", drained: "warn" }[state] ?? "bad";
 }
 
-/** How the cluster is, in one sentence. */
-export function sentence({ health, quorum, members, warnings }) {
+/** Names the shard that a quorum describes. `summary` is null in an unsharded cluster. */
+export const weakest = (summary) =>
+  summary &&
+  `weakest: ${summary.weakest == null ? "system shard" : `shard ${summary.weakest}`}; ${summary.serving} of ${summary.total} shards serve`;
+
+/** The cluster's health in one line. */
+export function sentence(view) {
+  const joining = view.members.filter((it) => it.joining).length;
+  const some = (firsts, what) => firsts?.length && `${plural(firsts.length, "shard")} ${what}`;
+  const parts = [
+    verdict(view),
+    joining && `${plural(joining, "node")} joining`,
+    some(view.shards?.unavailable, "unavailable") ||
+      some(view.shards?.under_replicated, "under-replicated") ||
+      some(view.shards?.misplaced, "misplaced"),
+  ];
+  return parts.filter(Boolean).join("; ");
+}
+
+function verdict({ health, quorum, members, warnings }) {
   if (quorum.reachable < quorum.needed)
     return `No quorum: ${quorum.reachable} of ${quorum.voters} voters reachable, ${quorum.needed} needed`;
   if (health === "no_quorum") return "No leader: election in progress";

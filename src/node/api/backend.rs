@@ -30,7 +30,7 @@ use talus_admin::backend::{
 use talus_admin::backup::{BackupView, Interval};
 use talus_admin::commands::{Batch, Replies};
 use talus_admin::refusal::Code;
-use talus_admin::shards::{Reshard, ShardsView};
+use talus_admin::shards::{Reshard, ShardsView, SplitPreview};
 use talus_admin::stats::{Event, Stats};
 use talus_admin::{
     Action, AdminBackend, ClusterFacts, ClusterView, DigestView, Done, Preflight, Refusal,
@@ -75,6 +75,8 @@ pub(crate) struct Report {
     pub(crate) drained: bool,
     /// Whether its data is still on its way to it, in however few entries.
     pub(crate) is_syncing: bool,
+    /// Whether it keeps asking to become a voter.
+    pub(crate) is_joining: bool,
     /// Whether it takes no part, because its disk is stalled.
     pub(crate) is_withdrawn: bool,
     /// Members of which it has refused a process that lives.
@@ -116,6 +118,7 @@ pub(crate) async fn report(server: &Arc<Server>, replica: &Arc<Replica>, digest_
         load: Some(load(server)),
         drained: replica.is_drained(),
         is_syncing: server.shards.load().is_syncing(),
+        is_joining: replica.is_joining(),
         is_withdrawn: replica.consensus.is_withdrawn(),
         doubles: replica.consensus.doubles(),
         ..Report::default()
@@ -123,6 +126,7 @@ pub(crate) async fn report(server: &Arc<Server>, replica: &Arc<Replica>, digest_
     report.warnings.extend(super::gate::warnings(server, status.node));
     report.warnings.extend(server.setting_differences(status.node));
     report.warnings.extend(operator::warning(&server.shards.load()));
+    report.warnings.extend(crate::backup::restore::warning(&server.shards.load()));
     report.warnings.extend(server.backups.warnings(
         status.node,
         status.is_leader(),
@@ -276,6 +280,13 @@ impl AdminBackend for Backend {
         })
     }
 
+    fn preview_split(&self, asked: Reshard) -> Answer<'_, SplitPreview> {
+        Box::pin(async move {
+            stay(&self.server.replica.load())?;
+            operator::preview_split(&self.server, asked).await
+        })
+    }
+
     fn backups(&self) -> Answer<'_, BackupView> {
         Box::pin(backup::view(&self.server))
     }
@@ -325,7 +336,10 @@ impl AdminBackend for Backend {
 
     fn alerts(&self) -> Answer<'_, Vec<Finding>> {
         Box::pin(async move {
-            // As they were listed last: this may be asked every second.
+            // The cached listing may predate the first backup, which another node can have taken.
+            if self.server.backups.known.lock().verified_ms().is_none() {
+                let _ = tokio::time::timeout(REPORT_MAX, backup::view(&self.server)).await;
+            }
             let known = self.server.backups.known.lock().clone();
             let is_any_verified = known.backups.as_ref().map(|_| known.verified_ms().is_some());
             let backups = is_any_verified.map(|is| alerts::backups("no backup is verified", is));
@@ -359,9 +373,6 @@ pub(crate) fn stay(replica: &Replica) -> Result<(), Refusal> {
     Err(Refusal::new(Code::Removed, text).help(help))
 }
 
-const TOO_FEW_COPIES: &str = "some shards have fewer voters than shards.voters, so the loss of one disk may \
-                              lose their data; wait until talus cluster shards says steady";
-
 /// Asks every member how it is.
 pub(crate) async fn facts(server: &Arc<Server>) -> ClusterFacts {
     survey(server).await.0
@@ -383,11 +394,9 @@ async fn survey(server: &Arc<Server>) -> (ClusterFacts, Vec<(NodeId, Support)>) 
     let cluster = replica.identity.cluster().to_string();
     let recovered_from = given_up.find(|lost| **lost != cluster).cloned();
     let mut warnings = warnings(answered, &status);
-    let shards_short_of_voters = operator::short_of_voters(server);
     warnings.extend(open_members(&members));
-    warnings.extend((shards_short_of_voters > 0).then(|| TOO_FEW_COPIES.into()));
     let support = reports.iter().map(|(id, it)| (*id, Support::of(it.report.as_ref().ok())));
-    let facts = ClusterFacts {
+    let mut facts = ClusterFacts {
         cluster,
         recovered_from,
         name: replica.identity.cluster_name.clone(),
@@ -397,23 +406,18 @@ async fn survey(server: &Arc<Server>) -> (ClusterFacts, Vec<(NodeId, Support)>) 
         committed,
         level: replica.level(),
         commit_p99_us: commit_p99_us(server),
-        voter_sets: all_voter_sets(server, &status),
-        shards_short_of_voters,
+        voter_sets: voter_sets(&status),
+        shards: Vec::new(),
+        shards_short_of_voters: 0,
         warnings,
         members,
     };
+    crate::shards::report::add_to(&mut facts, server);
     (facts, support.collect())
 }
 
 pub(crate) fn voter_sets(status: &Status) -> Vec<Vec<NodeId>> {
     status.voter_sets.iter().map(|set| set.iter().copied().map(raft::node_of).collect()).collect()
-}
-
-/// Those of the system shard, then those of the others: the cluster is as safe as the weakest.
-fn all_voter_sets(server: &Server, status: &Status) -> Vec<Vec<NodeId>> {
-    let of_shards =
-        BTreeSet::from_iter(server.shards.load().map().rows.values().map(|row| row.voting_nodes()));
-    voter_sets(status).into_iter().chain(of_shards.into_iter().map(Vec::from_iter)).collect()
 }
 
 /// Clock skew and small clock corrections explain a lead of up to this much.
@@ -511,6 +515,10 @@ fn member_view(
 ) -> MemberView {
     let report = asked.and_then(|a| a.report.as_ref().ok());
     let lag = report.map(|r| committed.saturating_sub(r.applied));
+    let is_learner = role(id, node, status) == Role::Learner;
+    let wants_vote = is_learner && report.is_some_and(|it| it.is_joining);
+    let standby =
+        (is_learner && node.standby) || (wants_vote && status.voters.len() >= raft::VOTERS_MAX);
     MemberView {
         id,
         resp: node.resp.clone(),
@@ -542,6 +550,11 @@ fn member_view(
         level: report.map(|r| r.level),
         unheard: report.map_or_else(Vec::new, |r| r.unheard.clone()),
         load: report.and_then(|r| r.load),
+        zone: Some(node.zone.clone()).filter(|zone| !zone.is_empty()),
+        joining: wants_vote && !standby,
+        standby,
+        damaged: Vec::new(),
+        repair_in_s: None,
     }
 }
 

@@ -13,10 +13,11 @@ use talus_base::clock::{is_jump_pending, now, wall_clock_ms};
 use talus_base::telemetry::history::{Event, EventKind as Kind, Topology};
 use talus_replication::keyspace::Keyspace;
 use talus_server::Server;
+use talus_server::shards::tolerance::{
+    Condition, SILENCE_MAX, ShardSummary, Tolerance, named, reachable,
+};
 
 const PERIOD: Duration = Duration::from_millis(250);
-/// A member is missed after so long.
-const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// A clock is wrong that differs by more from the majority's.
 const SKEW_MS_MAX: u64 = 1000;
 /// Under load snapshots come every few seconds, and would crowd all else out of the history.
@@ -49,6 +50,8 @@ struct Seen {
     /// When each voter was first seen to be one.
     met: BTreeMap<NodeId, Instant>,
     troubles: BTreeSet<Trouble>,
+    /// The worst condition of any data shard.
+    shards: Condition,
     snapshots_taken: u64,
     snapshots_received: u64,
     snapshot_told: Option<Instant>,
@@ -104,9 +107,14 @@ impl Seen {
             return;
         }
         let before = self.topology.replace(topology.clone());
-        let mut changes = changes_of_members(before.as_ref(), &topology, status);
+        let tolerance = tolerance(server, status, &topology);
+        let mut changes = changes_of_members(before.as_ref(), &topology, status, &tolerance);
         if before.is_none_or(|it| leadership(&it) != leadership(&topology)) {
-            changes.push(change_of_leader(self.led, &topology, status));
+            changes.push(change_of_leader(self.led, &topology, status, &tolerance));
+        }
+        let (condition, _) = worst(&tolerance);
+        if std::mem::replace(&mut self.shards, condition) != condition {
+            changes.push(change_of_shards(&tolerance));
         }
         self.led = leadership(&topology).or(self.led);
         changes.into_iter().for_each(|change| tell(server, change, Some(topology.clone())));
@@ -128,9 +136,7 @@ impl Seen {
         let tell = |text| tell(server, (Kind::Snapshot, Some(node), text), None);
         let (taken, received) = (counters.snapshots_taken.get(), counters.snapshots_received.get());
         if std::mem::replace(&mut self.snapshots_received, received) < received {
-            tell(format!(
-                "node {node} has installed a snapshot because the log entries it needed were purged"
-            ));
+            tell(format!("node {node} has installed a snapshot for a new or lagging replica"));
         }
         let is_due = self.snapshot_told.is_none_or(|at| at.elapsed() >= SNAPSHOTS_TOLD_EVERY);
         if is_due && taken > self.snapshots_taken {
@@ -160,15 +166,51 @@ fn quorum(topology: &Topology) -> Quorum {
     Quorum::of(&topology.voters, |id| !topology.away.contains(id))
 }
 
-fn margin(topology: &Topology) -> String {
-    let quorum @ Quorum { reachable, voters, spare, .. } = quorum(topology);
-    match quorum.holds() {
-        true => format!("{reachable} of {voters} voters reachable, can lose {spare}"),
-        false => format!("{reachable} of {voters} voters reachable, no quorum"),
+/// The cluster's fault tolerance, counting the system voters exactly as `topology` does.
+fn tolerance(server: &Server, status: &Status, topology: &Topology) -> Tolerance {
+    let mut up = reachable(&server.shards.load());
+    up.extend(&topology.voters);
+    up.retain(|id| !topology.away.contains(id));
+    Tolerance::with(server, status, &up)
+}
+
+fn margin(Tolerance { quorum, shards }: &Tolerance) -> String {
+    let Quorum { reachable, voters, spare, .. } = quorum;
+    let verdict = if quorum.holds() { format!("can lose {spare}") } else { "no quorum".into() };
+    format!(
+        "{reachable} of {voters} voters reachable, {verdict}{}",
+        ShardSummary::suffix(shards.as_ref())
+    )
+}
+
+/// The worst condition of any data shard, and the shards that are in it.
+fn worst(tolerance: &Tolerance) -> (Condition, &[u16]) {
+    match &tolerance.shards {
+        Some(it) if !it.unavailable.is_empty() => (Condition::Unavailable, &it.unavailable[..]),
+        Some(it) if !it.under_replicated.is_empty() => {
+            (Condition::UnderReplicated, &it.under_replicated[..])
+        }
+        _ => (Condition::Healthy, Default::default()),
     }
 }
 
-fn changes_of_members(before: Option<&Topology>, after: &Topology, status: &Status) -> Vec<Change> {
+fn change_of_shards(tolerance: &Tolerance) -> Change {
+    let ((condition, shards), margin) = (worst(tolerance), margin(tolerance));
+    let what = match condition {
+        Condition::Unavailable => "unavailable",
+        Condition::UnderReplicated => "under-replicated",
+        _ => return (Kind::Mended, None, format!("all shards are fully replicated ({margin})")),
+    };
+    let shards = named("shard", shards);
+    (Kind::Trouble, None, format!("{what}: {shards} ({margin}); see talus cluster status"))
+}
+
+fn changes_of_members(
+    before: Option<&Topology>,
+    after: &Topology,
+    status: &Status,
+    tolerance: &Tolerance,
+) -> Vec<Change> {
     let first = Topology { away: Vec::new(), ..after.clone() };
     let before = before.unwrap_or(&first);
     let ids = [before, after].into_iter().flat_map(|it| it.voters.iter().chain(&it.learners));
@@ -190,8 +232,8 @@ fn changes_of_members(before: Option<&Topology>, after: &Topology, status: &Stat
             _ => None,
         };
         for (kind, what) in part.into_iter().chain(presence) {
-            let mut text = format!("{} {what} ({})", name(status, id), margin(after));
-            text += &match (kind, quorum(after).holds()) {
+            let mut text = format!("{} {what} ({})", name(status, id), margin(tolerance));
+            text += &match (kind, tolerance.quorum.holds()) {
                 (Kind::Away, true) => {
                     format!("; start it, or if it is permanently lost: talus cluster remove {id}")
                 }
@@ -205,13 +247,18 @@ fn changes_of_members(before: Option<&Topology>, after: &Topology, status: &Stat
     changes
 }
 
-fn change_of_leader(led: Option<(NodeId, u64)>, after: &Topology, status: &Status) -> Change {
+fn change_of_leader(
+    led: Option<(NodeId, u64)>,
+    after: &Topology,
+    status: &Status,
+    tolerance: &Tolerance,
+) -> Change {
     let Some(leader) = after.leader else {
         let help = match quorum(after).holds() {
             true => "requests wait for an election",
             false => "requests fail until a majority is back: talus doctor",
         };
-        return (Kind::NoLeader, None, format!("no leader ({}); {help}", margin(after)));
+        return (Kind::NoLeader, None, format!("no leader ({}); {help}", margin(tolerance)));
     };
     let before = led.filter(|(id, _)| *id != leader).map(|(id, _)| format!(", after node {id}"));
     let (name, before) = (name(status, leader), before.unwrap_or_default());
@@ -300,7 +347,8 @@ mod tests {
         let before = Topology { learners: vec![4], ..three(1, &[2, 3]) };
         let (voters, learners, away) = (vec![2, 4], vec![1, 5], vec![1]);
         let after = Topology { voters, learners, away, ..Topology::default() };
-        let changes = changes_of_members(Some(&before), &after, &Status::default());
+        let tolerance = Tolerance::of(&[vec![2, 4]], &[], |_| true);
+        let changes = changes_of_members(Some(&before), &after, &Status::default(), &tolerance);
         let told = Vec::from_iter(changes.iter().map(|(kind, id, _)| (*kind, id.unwrap_or(0))));
         use Kind::*;
         assert_eq!(

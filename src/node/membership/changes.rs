@@ -13,9 +13,10 @@ use super::drain;
 use crate::api::backend::{facts, stay};
 use crate::api::service::ask_leader;
 use crate::maintenance::verify;
-use crate::shards::operator;
+use crate::shards::vacate;
 use talus_admin::backend::NewMember;
-use talus_admin::{Action, Code, Done, Preflight, Refusal};
+use talus_admin::{Action, ClusterFacts, Code, Done, Preflight, Refusal};
+use talus_server::shards::map::Move;
 use talus_server::{Replica, Server};
 
 /// How long an action follows the leadership: it moves once for a leader that is to go itself.
@@ -61,20 +62,22 @@ pub(crate) async fn run_here(server: &Arc<Server>, action: &Action) -> Result<Do
         false => None,
     };
     let ran = make(server, &replica, action);
-    let Some(loss) = loss else { return Ok(done(action, ran.await?, &replica)) };
+    let Some(loss) = loss else { return ran.await };
     tracing::warn!(?action, "forced, although {loss}");
     let told = |message| format!("{message}; forced, although {loss}");
-    let id = ran.await.map_err(|it| Refusal { message: told(it.message), ..it })?;
-    let done = done(action, id, &replica);
+    let done = ran.await.map_err(|it| Refusal { message: told(it.message), ..it })?;
     Ok(Done { message: told(done.message), ..done })
 }
 
-/// Makes the change. Returns whom it concerned.
-async fn make(server: &Arc<Server>, replica: &Replica, action: &Action) -> Result<NodeId, Refusal> {
+/// Makes the change.
+async fn make(server: &Arc<Server>, replica: &Replica, action: &Action) -> Result<Done, Refusal> {
     let consensus = &replica.consensus;
+    let done = |id: NodeId| done(action, id, replica);
     match *action {
-        Action::AddLearner { ref member } => return Ok(consensus.join(node_of(member)).await?),
-        Action::Transfer { to } => return Ok(consensus.transfer_leader(to).await?),
+        Action::AddLearner { ref member } => {
+            return Ok(done(consensus.join(node_of(member)).await?));
+        }
+        Action::Transfer { to } => return Ok(done(consensus.transfer_leader(to).await?)),
         Action::Promote { id, force } => consensus.promote(id, force).await?,
         Action::Demote { id, force } => consensus.demote(id, force).await?,
         Action::Remove { id, force: false } if server.is_split() => {
@@ -87,14 +90,14 @@ async fn make(server: &Arc<Server>, replica: &Replica, action: &Action) -> Resul
         Action::Replace { id, with, force } => consensus.replace(id, with, force).await?,
         Action::Drain { id, force } => drain::begin(server, id, force).await?,
         Action::Undrain { id } => {
-            if server.is_split() {
-                operator::keep(server, id).await?;
+            if !drain::end(server, id).await? {
+                let message = format!("node {id} stays a member, but it does not answer");
+                return Ok(Done { message, ..done(id) });
             }
-            drain::set(server, id, false).await?;
         }
         Action::Rebuild { id } => verify::rebuild(server, id).await?,
     }
-    Ok(action.member().unwrap_or_default())
+    Ok(done(action.member().unwrap_or_default()))
 }
 
 /// Its replicas go first, unless the system shard could not do without it.
@@ -104,7 +107,7 @@ async fn remove_when_vacant(server: &Server, replica: &Replica, id: NodeId) -> R
         consensus.check_votes(Some(id), None).await?;
     }
     if status.members.contains_key(&id) {
-        operator::vacate(server, id).await?;
+        vacate::run(server, id).await?;
     }
     Ok(consensus.remove(id, false).await?)
 }
@@ -120,9 +123,10 @@ async fn replace_when_vacant(
     if !voters.contains(&with) {
         if voters.len() >= raft::VOTERS_MAX {
             consensus.check_votes(Some(id), Some(with)).await?;
-            operator::vacate(server, id).await?;
+            vacate::run(server, id).await?;
             return Ok(consensus.replace(id, with, false).await?);
         }
+        vacate::check_quorums(server, id).await?;
         consensus.promote(with, false).await?;
     }
     remove_when_vacant(server, replica, id).await
@@ -141,7 +145,23 @@ pub(crate) async fn preflight(server: &Arc<Server>, action: &Action) -> Result<P
     if let Some(id) = member.filter(|id| !status.members.contains_key(id)) {
         return Err(MembershipError::UnknownMember(id).into());
     }
+    let is_silent = |id: NodeId| {
+        facts.member(id).is_some_and(|it| it.term.is_none()) && !consensus.is_present(id)
+    };
     let checked = match *action {
+        Action::Undrain { id } if is_silent(id) && vacate::is_leaving(server, id) => {
+            let message = format!("node {id} would stay a member, but it does not answer");
+            return Ok(Preflight::of(action, facts, message));
+        }
+        Action::Drain { id, .. } | Action::Undrain { id } if is_silent(id) => {
+            return Err(MembershipError::Silent(id).into());
+        }
+        // With shards a replacement takes two steps, and an earlier request may have completed one.
+        Action::Replace { id, with, force: false } if server.is_split() => {
+            let goes = status.is_full_member(id).then_some(id);
+            let comes = (!status.voters.contains(&with)).then_some(with);
+            consensus.check_votes(goes, comes).await
+        }
         Action::AddLearner { ref member } => check_address(member, &status),
         Action::Transfer { to } => consensus.check_transfer(to).await.map(|to| member = Some(to)),
         Action::Drain { id, .. } => drain::check(server, facts.clone(), id),
@@ -161,8 +181,44 @@ pub(crate) async fn preflight(server: &Arc<Server>, action: &Action) -> Result<P
         Vec::from_iter(loss.transpose()?.into_iter().chain(lost_shard(server, action).await));
     let loss = (!losses.is_empty()).then(|| losses.join("; "));
     let who = member.map_or_else(|| "the new node".into(), |id| format!("node {id}"));
-    let message = format!("{who} would {}", outcome(action).1);
-    Ok(Preflight { loss, ..Preflight::of(action, facts, message) })
+    let moves = predict_moves(server, action, &facts).await?;
+    let message = match moves.len() {
+        0 => format!("{who} would {}", outcome(action).1),
+        count => format!("{who} would {}; replica moves: {count}", outcome(action).1),
+    };
+    Ok(Preflight { loss, ..Preflight::with_moves(action, facts, message, &moves) })
+}
+
+/// The replica moves that an action causes, or the reason that the data shards prevent it.
+async fn predict_moves(
+    server: &Server,
+    action: &Action,
+    facts: &ClusterFacts,
+) -> Result<Vec<Move>, Refusal> {
+    let lacking = |id: NodeId| facts.shards.iter().filter(move |it| !it.voters.contains(&id));
+    Ok(match *action {
+        _ if facts.shards.is_empty() => Vec::new(),
+        Action::Remove { id, force: false } => vacate::check(server, id).await?,
+        Action::Replace { id, with, force: false } if facts.voter_sets.concat().contains(&with) => {
+            vacate::check(server, id).await?
+        }
+        // The planner does not consider the new member before its promotion.
+        Action::Replace { id, with, force: false } => {
+            vacate::check_quorums(server, id).await?;
+            let held = lacking(with).filter(|it| it.voters.contains(&id));
+            held.map(|it| Move { shard: it.first, from: Some(id), to: Some(with) }).collect()
+        }
+        Action::Promote { id, .. } => {
+            let wanted = server.config.now().shards.voters as usize;
+            let short = lacking(id).filter(|it| it.voters.len() < wanted);
+            short.map(|it| Move { shard: it.first, from: None, to: Some(id) }).collect()
+        }
+        // In a larger cluster, learners keep their replicas.
+        Action::Demote { id, .. } if facts.members.len() < raft::VOTERS_MAX => {
+            vacate::moves_off(server, id)
+        }
+        _ => Vec::new(),
+    })
 }
 
 /// What it costs that force does not wait for the replicas of shards to leave a node.
@@ -171,8 +227,9 @@ async fn lost_shard(server: &Server, action: &Action) -> Option<String> {
     else {
         return None;
     };
-    let refusal = operator::check_dispensable(server, id).await.err()?;
-    (refusal.code == Code::Conflict).then(|| format!("{}: its keys may be lost", refusal.message))
+    let refusal = vacate::check_dispensable(server, id).await.err()?;
+    let cost = "its keys may be lost, and restarting a removed node does not restore a quorum";
+    (refusal.code == Code::Conflict).then(|| format!("{}: {cost}", refusal.message))
 }
 
 fn check_address(new: &NewMember, status: &Status) -> Result<(), MembershipError> {
@@ -225,7 +282,9 @@ fn concerned_if_done(action: &Action, status: &Status) -> Option<NodeId> {
     let id = match action {
         Action::AddLearner { member } => status.learners.iter().find(|id| is_at(id, member)),
         Action::Promote { id, .. } => status.voters.get(id),
-        Action::Demote { id, .. } => status.learners.get(id),
+        Action::Demote { id, .. } => {
+            status.learners.get(id).filter(|_| !status.is_full_member(*id))
+        }
         Action::Remove { id, .. } => is_gone(id).then_some(id),
         Action::Replace { id, with, .. } => (is_gone(id) && is_voter(with)).then_some(with),
         Action::Transfer { to } => to.as_ref().filter(|_| status.leader == *to),
@@ -265,5 +324,5 @@ fn outcome(action: &Action) -> (&'static str, &'static str) {
 
 fn node_of(member: &NewMember) -> Node {
     let NewMember { resp, rpc, http } = member.clone();
-    Node { resp, rpc, http, replica: false, reserved: true }
+    Node { resp, rpc, http, reserved: true, ..Node::default() }
 }

@@ -13,10 +13,12 @@ use tokio::time::sleep;
 
 use crate::api::backend::facts;
 use crate::api::orders::{self, Order};
+use crate::shards::vacate;
 use talus_admin::backend::{MemberView, Quorum, State};
 use talus_admin::{ClusterFacts, Code, Refusal};
 use talus_base::clock::now;
 use talus_server::Server;
+use talus_server::shards::tolerance::{Placement, Tolerance};
 
 /// Between two looks.
 const PERIOD: Duration = Duration::from_millis(100);
@@ -78,26 +80,50 @@ async fn await_hand_over(server: &Server, id: NodeId) -> Result<(), Refusal> {
     ))
 }
 
+/// Returns a member to service and cancels its removal. Returns false if only the latter was possible, because the
+/// member is unreachable.
+pub(crate) async fn end(server: &Arc<Server>, id: NodeId) -> Result<bool, Refusal> {
+    let was_leaving = vacate::is_leaving(server, id);
+    if server.is_split() {
+        vacate::cancel(server, id).await?;
+    }
+    match set(server, id, false).await {
+        Err(it) if was_leaving && it == Refusal::from(MembershipError::Silent(id)) => Ok(false),
+        told => told.map(|()| true),
+    }
+}
+
 /// Tells a member whether it is drained.
 pub(crate) async fn set(server: &Arc<Server>, id: NodeId, drained: bool) -> Result<(), Refusal> {
     orders::give(server, id, Order::Drain { drained }).await
 }
 
-/// Whether the others are a quorum without a member, none of them behind or drained; also after the move that is under way.
+/// Whether every shard keeps a quorum without a member, both before and after the running moves. Lagging and
+/// drained members do not count.
 pub(crate) fn check(
     server: &Server,
     mut facts: ClusterFacts,
     id: NodeId,
 ) -> Result<(), MembershipError> {
-    let moved = server.shards.load().map().after_move();
-    facts.voter_sets.extend(moved.map(|(_, voters)| Vec::from_iter(voters)));
+    let map = server.shards.load().map();
+    let moved = |shard: &Placement| {
+        let voters =
+            map.plan.move_of(shard.first)?.applied_to(&shard.voters.iter().copied().collect());
+        Some(Placement { voters: Vec::from_iter(voters), ..shard.clone() })
+    };
+    let moved = Vec::from_iter(facts.shards.iter().filter_map(moved));
+    facts.shards.extend(moved);
     let stays = |member: &MemberView| member.id != id && member.state == State::Healthy;
-    let Quorum { reachable, voters, needed, .. } = facts.quorum(stays);
-    if reachable >= needed || !facts.voter_sets.concat().contains(&id) {
+    let Tolerance { quorum, shards } = facts.tolerance(stays);
+    let mut sets = facts.voter_sets.iter().chain(facts.shards.iter().map(|it| &it.voters));
+    if quorum.holds() || !sets.any(|voters| voters.contains(&id)) {
         return Ok(());
     }
+    let Quorum { reachable, voters, .. } = quorum;
+    let shard = shards.and_then(|it| it.weakest).map(|first| format!(" in shard {first}"));
     Err(MembershipError::Refused(format!(
         "stopping node {id} leaves {reachable} of {voters} voters that are reachable, caught up \
-         and not drained: no quorum"
+         and not drained: no quorum{}",
+        shard.unwrap_or_default()
     )))
 }

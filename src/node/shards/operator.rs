@@ -1,34 +1,35 @@
 //! What operators ask about shards. They change the plan, at any node, and are answered before it is carried out.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use raft::{NodeId, node_of};
 use storage::SLOTS;
 
-use super::{PERIOD, balance, catch_up, change_plan, planner};
-use talus_admin::shards::{Reshard, ShardView, ShardsView};
-use talus_admin::{Code, Done, Refusal};
-use talus_base::clock::now;
+use super::{balance, catch_up, change_plan, planner};
+use crate::api::backend::facts;
+use talus_admin::shards::{Condition, Reshard, ShardView, ShardsView, SplitPreview};
+use talus_admin::{ClusterFacts, Code, Done, Refusal};
 use talus_commands::{SHARDS_LEVEL, follow};
 use talus_server::shards::map::{Map, Move, Plan, Row};
 use talus_server::shards::survey::Seen;
+use talus_server::shards::tolerance::Placement;
 use talus_server::{Server, Shards};
 
 /// A cluster has no more.
 pub const SHARDS_MAX: usize = 1024;
-/// How long a removal waits for the replicas to leave the node, less than a request over HTTP may take.
-const LEAVE_MAX: Duration = Duration::from_secs(45);
 
 /// No election takes so long.
 pub(super) const UNLED_MAX: Duration = Duration::from_secs(10);
 
 /// How the shards are.
-pub async fn view(server: &Server) -> ShardsView {
+pub async fn view(server: &Arc<Server>) -> ShardsView {
     let shards = server.shards.load_full();
     // Without a quorum it is as this node knows it.
     let _ = tokio::time::timeout(Duration::from_secs(1), catch_up(&shards)).await;
-    let (map, seen) = (shards.map(), shards.survey().await);
+    let (seen, facts) = tokio::join!(shards.survey(), facts(server));
+    let map = shards.map();
     let mut views: Vec<_> = map
         .rows
         .iter()
@@ -37,6 +38,7 @@ pub async fn view(server: &Server) -> ShardsView {
     if views.is_empty() {
         views.push(only_shard(server));
     }
+    views.iter_mut().for_each(|view| add_condition(view, &facts));
     let (Plan { splits, is_balancing, leaving, moving }, config) =
         (map.plan.clone(), server.config.config());
     let layout = planner::layout(&shards, &config, &leaving);
@@ -79,7 +81,20 @@ fn shard_view(map: &Map, first: u16, row: &Row, seen: Option<&Seen>) -> ShardVie
         bytes: replica.map(|it| it.bytes),
         requests_per_s: seen.map(|seen| seen.requests_per_s),
         doing,
+        condition: Condition::Healthy,
+        unreachable: Vec::new(),
+        damaged: Vec::new(),
     }
+}
+
+/// Judges a shard's replicas by the same facts as the cluster's health.
+fn add_condition(view: &mut ShardView, facts: &ClusterFacts) {
+    let is_up = |id: &NodeId| facts.member(*id).is_some_and(|it| it.state.takes_part());
+    let known = facts.shards.iter().find(|it| it.first == view.first).cloned();
+    let placement = Placement { voters: view.voters.clone(), ..known.unwrap_or_default() };
+    view.condition = placement.condition(is_up);
+    view.unreachable = view.voters.iter().copied().filter(|id| !is_up(id)).collect();
+    view.damaged = placement.damaged;
 }
 
 /// What this node says if replicas here have long had no leader.
@@ -93,13 +108,6 @@ pub fn warning(shards: &Shards) -> Option<String> {
     Some(format!(
         "node {node} has no contact with a leader of the shard from slot {first}; run `talus cluster shards`"
     ))
-}
-
-/// How many shards have fewer voters than they are to have, and can.
-pub fn short_of_voters(server: &Server) -> usize {
-    let shards = server.shards.load();
-    shards.refresh();
-    planner::layout(&shards, &server.config.config(), &shards.map().plan.leaving).short_of_voters()
 }
 
 /// A cluster that has not split.
@@ -116,6 +124,9 @@ fn only_shard(server: &Server) -> ShardView {
         bytes: Some(stats.data_bytes()),
         requests_per_s: None,
         doing: None,
+        condition: Condition::Healthy,
+        unreachable: Vec::new(),
+        damaged: Vec::new(),
     }
 }
 
@@ -144,6 +155,33 @@ pub async fn reshard(server: &Server, asked: Reshard) -> Result<Done, Refusal> {
         Reshard::CancelMove => "cancelled: no replica moves except to restore a voter or empty a node".into(),
     };
     Ok(Done { message, id: None, index: None })
+}
+
+const CHANGES_OF_EVERY_SPLIT: [&str; 3] = [
+    "A split cannot be undone: shards do not merge.",
+    "Transactions, scripts and most multi-key commands fail with CROSSSLOT across shards. Give related keys the same {tag}.",
+    "MGET, MSET, DEL and FLUSHALL are atomic, and pipelines are ordered, only within a shard.",
+];
+
+const CHANGES_OF_THE_FIRST_SPLIT: [&str; 4] = [
+    "Redis replicas are disconnected, and storage.rdb_file is no longer written.",
+    "SWAPDB, DEBUG DIGEST, REPLICAOF on a member, Pika's range scans and restores with --to-index become unavailable.",
+    "Backups and exports take one snapshot per shard, and fencing tokens are ordered only within a slot.",
+    "The change feed is ordered only per key, and live migration requires a Redis Cluster as its source. Both need feature level 5.",
+];
+
+/// Applies a split request to a copy of the plan, with the checks of the real request.
+pub async fn preview_split(server: &Server, asked: Reshard) -> Result<SplitPreview, Refusal> {
+    let shards = server.shards.load_full();
+    catch_up(&shards).await?;
+    let map = shards.map();
+    let mut plan = map.plan.clone();
+    change(server, &map, &mut plan, asked)?;
+    let splits = Vec::from_iter(&plan.splits - &map.plan.splits);
+    let first = CHANGES_OF_THE_FIRST_SPLIT.into_iter().filter(|_| map.rows.is_empty());
+    let changes = CHANGES_OF_EVERY_SPLIT.into_iter().chain(first).filter(|_| !splits.is_empty());
+    let changes = changes.map(String::from).collect();
+    Ok(SplitPreview { shards: firsts(&map, &plan).len(), splits, changes })
 }
 
 fn change(server: &Server, map: &Map, plan: &mut Plan, asked: Reshard) -> Result<(), Refusal> {
@@ -239,7 +277,9 @@ fn cancel_move(server: &Server, plan: &mut Plan) -> Result<(), Refusal> {
 pub fn check_splittable(shards: &Shards) -> Result<(), Refusal> {
     let store = shards.system.current.load_full();
     let (level, view) = (store.level(), store.view(0, 0));
-    let (why, help) = if view.is_split() {
+    let (why, help) = if follow::is_on(&view).unwrap_or(true) {
+        ("a migration is in progress", "cut over first, or abort it")
+    } else if view.is_split() {
         return Ok(());
     } else if level < SHARDS_LEVEL {
         ("a member runs a version that does not support sharding", "upgrade all members")
@@ -248,77 +288,8 @@ pub fn check_splittable(shards: &Shards) -> Result<(), Refusal> {
             "the backlog for Redis replicas and the change feed is enabled",
             "disable it with TALUS BACKLOG 0",
         )
-    } else if follow::is_on(&view).unwrap_or(true) {
-        ("a migration is in progress", "cut over first, or abort it")
     } else {
         return Ok(());
     };
     Err(Refusal::new(Code::Conflict, why).help(help))
-}
-
-/// Has all replicas moved off a node, and returns when it has none. A dead node whose replicas fit nowhere is not waited for,
-/// unless a shard needs it: its successor, which brings the room, may be waiting for its address.
-pub async fn vacate(server: &Server, node: NodeId) -> Result<(), Refusal> {
-    let (shards, deadline) = (server.shards.load_full(), now() + LEAVE_MAX);
-    change_plan(&shards, |plan| Ok(_ = plan.leaving.insert(node))).await?;
-    // The learner of a move may be about to get its vote. Those of a node that never votes go after it.
-    let never_votes =
-        shards.system.consensus.glance(|it| it.members.get(&node).is_some_and(|it| it.replica));
-    let needs_it =
-        |row: &&Row| row.member_at(node).is_some_and(|it| !never_votes || row.voters.contains(&it));
-    loop {
-        let map = shards.map();
-        let left = map.rows.values().filter(needs_it).count();
-        // A child that is not in the map yet has the members of its parent.
-        if left == 0 && map.is_whole() && map.plan.moving.is_none_or(|it| it.to != Some(node)) {
-            return Ok(());
-        }
-        let layout = planner::layout(&shards, &server.config.config(), &map.plan.leaving);
-        let lacks_room = map.is_whole() && map.plan.moving.is_none() && layout.lacks_room(false);
-        if lacks_room && planner::is_silent(&shards, node) {
-            return check_dispensable(server, node).await;
-        }
-        if now() > deadline {
-            let how = match map.plan.moving {
-                None if lacks_room => "do not fit on the disk of any other node",
-                None if layout.awaits_node() => "are waiting for an unreachable or drained node",
-                _ => "are being moved to other nodes",
-            };
-            return Err(not_vacant(node, left, how));
-        }
-        tokio::time::sleep(PERIOD).await;
-    }
-}
-
-fn not_vacant(node: NodeId, left: usize, how: &str) -> Refusal {
-    let text = match left {
-        0 => format!("node {node} cannot be removed until a split finishes"),
-        _ => format!("node {node} still has {left} replicas, which {how}"),
-    };
-    Refusal::new(Code::Timeout, text)
-        .help(format!("retry later, or run `talus cluster undrain {node}` to keep the node"))
-}
-
-/// Whether every shard has a majority without a node, which is to lose its replicas at once.
-pub async fn check_dispensable(server: &Server, node: NodeId) -> Result<(), Refusal> {
-    let shards = server.shards.load_full();
-    if !server.is_split() {
-        return Ok(());
-    }
-    catch_up(&shards).await?;
-    let stays = |id: &&NodeId| **id != node && shards.system.consensus.is_present(**id);
-    let needs_it = |voters: BTreeSet<NodeId>| {
-        voters.contains(&node) && 2 * voters.iter().filter(stays).count() <= voters.len()
-    };
-    let map = shards.map();
-    let Some((first, _)) = map.rows.iter().find(|(_, row)| needs_it(row.voting_nodes())) else {
-        return Ok(());
-    };
-    let text = format!("the shard from slot {first} has no majority without node {node}");
-    Err(Refusal::new(Code::Conflict, text).help("start its other voters"))
-}
-
-/// A node is not to leave after all.
-pub async fn keep(server: &Server, node: NodeId) -> Result<(), Refusal> {
-    change_plan(&server.shards.load_full(), |plan| Ok(_ = plan.leaving.remove(&node))).await
 }

@@ -1,7 +1,7 @@
 // The members, and every change of them: tried first, with the quorum before and after.
 
 import { ask } from "../api.js";
-import { cli, cluster, toneOf, urlOf, votes } from "../cluster.js";
+import { cli, cluster, toneOf, urlOf, votes, weakest } from "../cluster.js";
 import { confirm } from "../dialogs.js";
 import { h } from "../dom.js";
 import { bytes, capital, count, seconds } from "../format.js";
@@ -22,7 +22,7 @@ const VERBS = {
   remove: { fits: () => true, forces: true, isDangerous: true },
 };
 
-function quorum(title, { voters, needed, reachable, spare }) {
+function quorum(title, { voters, needed, reachable, spare }, shards) {
   const tone = reachable < needed ? "bad" : spare ? "good" : "warn";
   return h(
     "div",
@@ -33,16 +33,17 @@ function quorum(title, { voters, needed, reachable, spare }) {
     ),
     h("strong", reachable < needed ? "No quorum" : `Can lose ${spare || "none"}`),
     note(`${reachable} of ${voters} voters reachable, ${needed} needed`),
+    shards && note(capital(weakest(shards))),
   );
 }
 
 /** `action` makes of the values what `/v1/preflight` takes. */
 function confirmAction({ action, ...plan }) {
   const preview = async (values) => {
-    const { message, before, after, loss } = await ask("POST", "preflight", action(values));
+    const { message, before, after, loss, shards_before, shards_after } = await ask("POST", "preflight", action(values));
     return () => [
       h("p", capital(message)),
-      h("div.quorums", quorum("Now", before), quorum("Afterwards", after)),
+      h("div.quorums", quorum("Now", before, shards_before), quorum("Afterwards", after, shards_after)),
       loss && problem({ message: loss }),
     ];
   };
@@ -114,7 +115,8 @@ const view = (view) => [
               : it.id,
         ],
         ["Address", (it) => code(it.resp)],
-        ["Role", (it) => badge(it.role, it.role === "leader" && "accent")],
+        ...(view.members.some((it) => it.zone) ? [["Zone", (it) => it.zone ?? "–"]] : []),
+        ["Role", (it) => badge(it.joining ? "joining" : it.role, it.role === "leader" && "accent")],
         ["State", (it) => badge(it.state, toneOf(it.state))],
         ["Lag", (it) => count(it.lag), "number"],
         ["Keys", (it) => count(it.keys), "number"],

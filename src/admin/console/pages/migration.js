@@ -1,11 +1,11 @@
 // A live migration from Redis or Valkey, from its start to the cut-over.
 
 import { ask, polled } from "../api.js";
-import { cli, isSplit } from "../cluster.js";
+import { cli } from "../cluster.js";
 import { confirm } from "../dialogs.js";
 import { h } from "../dom.js";
 import { bytes, count, seconds } from "../format.js";
-import { button, card, code, empty, note, problem, terminal, tiles, when } from "../widgets.js";
+import { button, card, code, note, problem, terminal, tiles, when } from "../widgets.js";
 
 const status = polled("migration", 1900);
 const done = () => status.expire();
@@ -107,9 +107,6 @@ function page(it) {
   ];
 }
 
-const view = () =>
-  isSplit()
-    ? card("Migration unavailable", null, empty("Live migration requires an unsharded cluster."))
-    : when(status, page);
+const view = () => when(status, page);
 
 export default { title: "Migration", icon: "M3 12h12M11 8l4 4-4 4M14 4h7v16h-7", view };

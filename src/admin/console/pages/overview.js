@@ -1,7 +1,7 @@
 // How the cluster is, what it does, and what needs a hand.
 
 import { lines } from "../charts.js";
-import { alerts, cli, events, isSplit, samples, sentence, shards, stage, stats, toneOf } from "../cluster.js";
+import { alerts, cli, events, isSplit, samples, sentence, shards, stage, stats, toneOf, weakest } from "../cluster.js";
 import { h } from "../dom.js";
 import { bytes, capital, count, micros, most, percent, plural, rate, sum } from "../format.js";
 import { badge, card, columns, empty, feed, note, terminal, tiles, when } from "../widgets.js";
@@ -23,6 +23,7 @@ function verdict(view) {
     h(
       "div",
       h("h2", sentence(view)),
+      view.shards && h("p", capital(weakest(view.shards))),
       h(
         "p",
         `Cluster “${name}” · ${leads} · a write needs ${quorum.needed} of ${quorum.voters} · seen from node ${node}`,

@@ -19,14 +19,13 @@ const list = (ids) => ids.join(", ") || "–";
 const colour = (id) => (id == null ? { class: "bad" } : { class: "hue", style: `--hue: ${45 + 137.5 * id}` });
 const marked = (id) => [h("span.dot", colour(id)), ` ${id ?? "none"}`];
 
-const FOR_GOOD = [
-  ["A split cannot be undone", "Shards cannot be merged."],
-  [
-    "Transactions must stay within a shard",
-    "This also applies to scripts and most multi-key commands: give related keys the same {tag}. MSET and DEL are atomic only within a shard.",
-  ],
-  ["Some features become unavailable", "Live migration, the change feed, Redis replicas and restore by log index."],
-];
+const TONES = { healthy: "good", unavailable: "bad" };
+const condition = (shard) => badge(shard.condition.replace("_", "-"), TONES[shard.condition] ?? "warn");
+
+function voters(shard) {
+  const fault = (id) => ["unreachable", "damaged"].find((it) => shard[it].includes(id));
+  return list(shard.voters.map((id) => (fault(id) ? `${id} (${fault(id)})` : id)));
+}
 
 /** The name of the one `field` is that in the request, and that of the flag. */
 const confirmSplit = (title, { name, ...field }, text) =>
@@ -38,7 +37,10 @@ const confirmSplit = (title, { name, ...field }, text) =>
     isDangerous: true,
     done,
     fields: [{ name, type: "number", required: true, ...field }],
-    preview: () => () => FOR_GOOD.map(([message, help]) => problem({ message, help })),
+    preview: async (values) => {
+      const { changes } = await ask("POST", "shards/split/preview", { [name]: Number(values[name]) });
+      return () => changes.map((message) => problem({ message }));
+    },
     cli: (values) => cli(`cluster split --${name} ${values[name] || "N"}`),
     act: (values) => ask("POST", "shards/split", { [name]: Number(values[name]) }),
   });
@@ -159,14 +161,16 @@ function bar(all) {
   return h("div.reigns.slots", { role: "img", "aria-label": "The slots by leader, as in the table" }, all.map(part));
 }
 
-function activity({ is_steady, splits, is_balancing, leaving, moving, moves }) {
+function activity({ shards, is_steady, splits, is_balancing, leaving, moving, moves }) {
   const all = [
     splits.length > 0 && `${plural(splits.length, "split")} pending`,
     is_balancing && `balancing: ${plural(moves.length, "move")} left`,
     moving && `slots from ${moving.shard} are moving`,
     ...leaving.map((id) => `node ${id} is leaving`),
   ].filter(Boolean);
-  const rest = is_steady ? badge("steady", "good") : badge("not steady", "warn");
+  const unhealthy = shards.filter((it) => it.condition !== "healthy").length;
+  const trouble = unhealthy ? `${plural(unhealthy, "shard")} not healthy` : !is_steady && "not steady";
+  const rest = trouble ? badge(trouble, "warn") : badge("steady", "good");
   return all.length ? all.map((it) => badge(it, "accent")) : rest;
 }
 
@@ -177,7 +181,8 @@ function slots(state, { members }) {
   const columns = [
     ["Slots", range],
     ["Leader", (it) => marked(it.leader)],
-    ["Voters", (it) => list(it.voters)],
+    ["State", condition],
+    ["Voters", voters],
     ["Learners", (it) => list(it.learners)],
     ["Keys", (it) => count(it.keys), "number"],
     ["Size", (it) => bytes(it.bytes), "number"],
