@@ -17,6 +17,7 @@ pub const SEGMENT_BYTES: usize = 4 << 20;
 
 pub(super) const LOG: &str = "log";
 pub(super) const GAPS: &str = "gaps";
+pub(super) const SHARDS: &str = "shards";
 const ARCHIVED: &str = "archived";
 
 /// What a location has of the log of one shard.
@@ -238,7 +239,7 @@ impl Archive {
     fn own(&self, name: &str) -> String {
         self.shard
             .first_slot()
-            .map_or_else(|| name.into(), |first| format!("shards/{first}/{name}"))
+            .map_or_else(|| name.into(), |first| format!("{SHARDS}/{first}/{name}"))
     }
 }
 

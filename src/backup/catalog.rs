@@ -198,7 +198,7 @@ impl Repository {
     }
 
     pub(super) fn check_parts(&self, id: BackupId, parts: &[Part]) -> Result<()> {
-        let why = if !has_each_slot_once(parts.iter().map(|part| &part.slots)) {
+        let why = if !covers_once(&(0..SLOTS), parts.iter().map(|part| &part.slots)) {
             "does not cover every slot exactly once"
         } else if parts.iter().flat_map(|part| &part.files).any(|file| file.name.contains('/')) {
             "names a file outside of the backup"
@@ -267,9 +267,13 @@ impl StoredFile {
     }
 }
 
-/// Whether ranges follow each other from the first slot to the last.
-pub(super) fn has_each_slot_once<'a>(mut ranges: impl Iterator<Item = &'a Range<u16>>) -> bool {
-    ranges.try_fold(0, |end, slots| (slots.start == end).then_some(slots.end)) == Some(SLOTS)
+/// Whether ranges follow each other from the first slot of `all` to its last.
+pub(super) fn covers_once<'a>(
+    all: &Range<u16>,
+    mut ranges: impl Iterator<Item = &'a Range<u16>>,
+) -> bool {
+    ranges.try_fold(all.start, |end, slots| (slots.start == end).then_some(slots.end))
+        == Some(all.end)
 }
 
 /// The backup that has written a manifest, a mark or a chunk.

@@ -5,6 +5,7 @@
 
 use futures::{StreamExt, TryStreamExt, stream};
 use proto::log::v1::{Entry, Item};
+use raft::ShardId;
 
 use super::archive::decode;
 use super::{Archive, Error, REQUESTS_MAX, Result};
@@ -38,7 +39,7 @@ impl Archive {
                 if last.as_ref().is_some_and(|it| entry.now_ms + RETRIES_MS < it.before.now_ms) {
                     break 'search;
                 }
-                let flush = Flush::first_in(committed.index, entry);
+                let flush = Flush::first_in(committed.index, entry, flushes);
                 let counts = |flush: &Flush| last.as_ref().is_none_or(|it| it.repeats(flush));
                 last = flush.filter(counts).or(last);
             }
@@ -48,6 +49,54 @@ impl Archive {
                 "the archive lacks log index {lacking}, and has no FLUSHALL or FLUSHDB after it up to {index}"
             ))
         })
+    }
+
+    /// Describes a flush in this archive, which is that of the system shard, for the search in the other archives.
+    pub(super) async fn sharded_flush(&self, flush: &Flush) -> Result<ShardedFlush> {
+        let (index, time_ms) = (flush.index, flush.before.now_ms);
+        let previous = match self.last_flush(index - 1).await {
+            Err(Error::OutOfReach(_)) => None,
+            found => found?,
+        };
+        let previous_ms =
+            previous.map(|it| it.before.now_ms).filter(|it| it + 2 * RETRIES_MS > time_ms);
+        Ok(ShardedFlush { index, time_ms, previous_ms, until_ms: time_ms + RETRIES_MS })
+    }
+}
+
+/// A flush in a sharded cluster. The shards' copies of it share no ID, so they are matched by time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct ShardedFlush {
+    /// Its log index in the system shard.
+    pub index: u64,
+    /// Its log time in the system shard.
+    pub time_ms: u64,
+    /// The time of the preceding flush, if the two could be confused.
+    pub previous_ms: Option<u64>,
+    /// No later entry is replayed.
+    pub until_ms: u64,
+}
+
+impl ShardedFlush {
+    pub fn target_ms(self) -> u64 {
+        self.time_ms.min(self.until_ms)
+    }
+
+    /// If an entry has a shard's copy of this flush, returns the requests that precede it.
+    pub fn truncate(self, shard: ShardId, index: u64, entry: Entry) -> Option<Entry> {
+        // The clock of the shard's leader may be behind that of the system shard's leader.
+        let from_ms = match self.previous_ms {
+            Some(previous) => (previous + self.time_ms).div_ceil(2),
+            None => self.time_ms.saturating_sub(RETRIES_MS),
+        };
+        let found = match shard == ShardId::SYSTEM {
+            true if index == self.index => Flush::first_in(index, entry, flushes),
+            false if entry.now_ms >= from_ms => {
+                Flush::first_in(index, entry, |item| item.is_part && flushes(item))
+            }
+            _ => None,
+        };
+        found.map(|flush| flush.before)
     }
 }
 
@@ -61,10 +110,10 @@ pub(super) struct Flush {
 }
 
 impl Flush {
-    fn first_in(index: u64, mut entry: Entry) -> Option<Self> {
+    fn first_in(index: u64, mut entry: Entry, matches: fn(&Item) -> bool) -> Option<Self> {
         let mut batches = entry.batches.iter().enumerate();
         let (batch, item) =
-            batches.find_map(|(at, it)| Some((at, it.items.iter().position(flushes)?)))?;
+            batches.find_map(|(at, it)| Some((at, it.items.iter().position(matches)?)))?;
         let sender = entry.batches[batch].origin.map(|it| (it.node, it.incarnation, it.sequence));
         entry.batches.truncate(batch + 1);
         entry.batches[batch].items.truncate(item);

@@ -10,6 +10,7 @@
 //! LOCATION/CLUSTER/archived                  how far those reach
 //! LOCATION/CLUSTER/shards/SLOT/…             the same two of the shard that begins at a slot
 //! LOCATION/CLUSTER/gaps/SHARD-INDEX          entries up to there were lost before they were archived
+//! LOCATION/CLUSTER/watermarks/NODE           up to which time the shards that a node leads are archived
 //! ```
 //! A backup has a *part* for each shard: a checkpoint of one replica. Nothing here needs a cluster;
 //! `src/node/backup/` decides which node does what, and when.
@@ -21,16 +22,20 @@
 //!   finished meanwhile. So pruning needs no lock (`prune`).
 //! * Only committed entries are archived. They are the same at every node, so any may archive them, and twice.
 //! * Each shard has an archive of its own. That of a child goes on from the entry by which its parent splits.
+//! * A recovered shard skips all log indexes of its old incarnation, so a gap separates the two histories.
 //! * A restore gives the state that was asked for, or nothing.
 
 mod archive;
 mod bucket;
 mod catalog;
+mod course;
 mod create;
+mod extent;
 mod flush;
 mod location;
 mod meter;
 mod plan;
+mod portion;
 mod prune;
 mod replay;
 mod restore;
@@ -39,6 +44,7 @@ mod seal;
 mod state;
 #[cfg(test)]
 mod tests;
+mod watermark;
 
 use std::fmt::Display;
 use std::path::Path;
@@ -49,12 +55,15 @@ use serde::{Deserialize, Serialize};
 pub use archive::{Archive, Gap, SEGMENT_BYTES, Span};
 pub use catalog::{Backup, BackupId, Check, Part, Repository};
 pub use create::{Checkpoint, Draft};
+pub use extent::{Extent, Omitted, RangeExtent};
 pub use location::Location;
 pub use meter::Meter;
-pub use plan::{Plan, Target};
+pub use plan::{Plan, Sharding, Target};
+pub use portion::Portion;
 pub use restore::Restored;
 pub use schedule::{Schedule, Task};
 pub use state::{ARCHIVED_WITHIN, Hold, Job, Known, Phase, State};
+pub use watermark::Watermark;
 
 /// Requests to a location at a time, by one backup or restore.
 const REQUESTS_MAX: usize = 4;

@@ -167,6 +167,13 @@ impl Location {
         Ok(listed.common_prefixes.iter().map(last_part).collect())
     }
 
+    /// The folders in a folder.
+    pub(super) async fn folders_in(&self, folder: &str) -> Result<Vec<String>> {
+        let list =
+            |store: Store, name: Name| async move { store.list_with_delimiter(Some(&name)).await };
+        Ok(self.ask(folder, list).await?.common_prefixes.iter().map(last_part).collect())
+    }
+
     /// Removes objects of a folder, as far as they are there.
     pub(super) async fn delete(&self, folder: &str, names: Vec<String>) -> Result<()> {
         for some in names.chunks(NAMES_MAX) {

@@ -2,20 +2,21 @@
 //!
 //! What can be refused is refused here, before a byte of a backup is fetched. Only of a shard that is born on the way it
 //! is known later: whether a split is void depends on the state.
-//!
-//! Invariants
-//! * No shard stops short of its goal where its archive is known to go further.
 
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use prost::Message;
 use raft::ShardId;
+use storage::SLOTS;
 
-use super::archive::{Segment, chain, decode, of_shard, reach};
-use super::{Archive, BackupId, Check, Error, Part, REQUESTS_MAX, Repository, Result, time_text};
-use talus_replication::keyspace::split;
+use super::archive::reach;
+use super::course::Course;
+use super::flush::ShardedFlush;
+use super::{
+    BackupId, Check, Error, Part, Portion, REQUESTS_MAX, Repository, Result, Watermark, time_text,
+};
 
 /// Which state is wanted. By default it is the newest that the location has.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -26,8 +27,48 @@ pub struct Target {
     pub index: Option<u64>,
     /// The state at this log time.
     pub time_ms: Option<u64>,
-    /// The state just before the last FLUSHALL or FLUSHDB up to there, from before the first split.
+    /// The state just before the last FLUSHALL or FLUSHDB up to there.
     pub before_flush: bool,
+}
+
+/// Options that refine a [`Target`] in a sharded cluster.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Sharding {
+    /// Stop all shards at the latest time that all archives cover.
+    pub consistent: bool,
+    /// Restore only part K of N.
+    pub part: Option<(usize, usize)>,
+}
+
+/// The shards that a restore produces.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Scope {
+    pub slots: Range<u16>,
+    pub has_system: bool,
+}
+
+impl Scope {
+    pub const ALL: Self = Self { slots: 0..SLOTS, has_system: true };
+
+    /// Whether a shard with these slots has to be replayed.
+    pub fn needs(&self, shard: ShardId, slots: &Range<u16>) -> bool {
+        (self.has_system && shard == ShardId::SYSTEM) || !self.clip(slots).is_empty()
+    }
+
+    pub fn clip(&self, slots: &Range<u16>) -> Range<u16> {
+        self.slots.start.max(slots.start)..self.slots.end.min(slots.end)
+    }
+}
+
+/// The backup from which a replay starts.
+#[derive(Debug)]
+pub(super) struct Base {
+    pub backup: BackupId,
+    /// Empty if the manifest is damaged.
+    pub parts: Vec<Part>,
+    /// Read before the archives, so that the entries they refer to are found.
+    pub watermarks: Vec<Watermark>,
 }
 
 /// How far each shard is replayed.
@@ -37,8 +78,11 @@ pub(super) enum Goal {
     Backup,
     /// To the end of its archive.
     End,
+    /// To the first gap in its archive, or else to the end.
+    Reachable,
     Index(u64),
     Time(u64),
+    Flush(ShardedFlush),
 }
 
 /// How a state is restored.
@@ -47,26 +91,15 @@ pub struct Plan {
     /// The backup to begin with.
     pub backup: BackupId,
     pub(super) goal: Goal,
-    /// One for each of its parts.
+    pub(super) base: Base,
+    pub(super) scope: Scope,
+    pub(super) portion: Option<Portion>,
+    /// One for each part of the backup that the scope needs.
     pub(super) courses: Vec<Course>,
 }
 
-/// The entries that are applied to one shard.
-#[derive(Debug, Clone)]
-pub(super) struct Course {
-    pub shard: ShardId,
-    /// The entry before the first.
-    pub after: u64,
-    /// The last one.
-    pub index: u64,
-    /// What is applied in the place of that one: the requests in it that came before a flush.
-    pub last: Option<Bytes>,
-    pub segments: Vec<Segment>,
-    /// See [`Restored::is_open`](super::Restored::is_open).
-    pub is_open: bool,
-    /// It leads to a time, and past an entry that splits.
-    splits: bool,
-}
+/// A resolved target, with the truncated last entry if it is a flush in an unsharded cluster.
+type Resolved = (Base, Goal, Option<Bytes>);
 
 impl Repository {
     /// How to restore a state.
@@ -74,87 +107,154 @@ impl Repository {
     /// # Errors
     /// When it is in no backup and the archive does not lead there, or the location fails.
     pub async fn plan(&self, target: Target) -> Result<Plan> {
+        self.plan_with(target, Sharding::default()).await
+    }
+
+    /// Like [`Self::plan`], with the options for sharded clusters.
+    #[doc(hidden)]
+    pub async fn plan_with(&self, target: Target, sharding: Sharding) -> Result<Plan> {
+        let (base, goal, last) = self.resolve(target, sharding.consistent).await?;
+        let portion = match sharding.part.filter(|part| *part != (1, 1)) {
+            Some(part) => Some(self.portion(&base, goal, part).await?),
+            None => None,
+        };
+        let scope_of = |it: &Portion| Scope { slots: it.slots(), has_system: it.number == 1 };
+        let scope = portion.as_ref().map_or(Scope::ALL, scope_of);
+        let mut plan = self.plan_to(base, goal, scope).await?;
+        if let (Goal::Time(time), Some(_)) = (goal, &portion) {
+            // All parts must reach the same verdict, so it depends on all shards.
+            let extents = self.extents(&plan).await?;
+            if extents.iter().all(|it| it.complete_ms < time) {
+                return Err(plan.not_passed());
+            }
+        }
+        if last.is_some() {
+            plan.courses.iter_mut().for_each(|it| it.last = last.clone());
+        }
+        Ok(Plan { portion, ..plan })
+    }
+
+    /// Plans the latest reachable state of a slot range.
+    pub(super) async fn plan_range(&self, slots: Range<u16>) -> Result<Plan> {
+        let backups = self.usable(None).await?;
+        let base = self.newest_before(Goal::Reachable, &backups).await?;
+        // A preview must already fail if the manifest is damaged.
+        self.parts(base.backup).await?;
+        self.plan_to(base, Goal::Reachable, Scope { slots, has_system: false }).await
+    }
+
+    async fn resolve(&self, target: Target, consistent: bool) -> Result<Resolved> {
         let backups = self.usable(target.backup).await?;
         let goal = match target {
             Target { index: Some(index), .. } => Goal::Index(index),
             Target { time_ms: Some(time), .. } => Goal::Time(time),
-            Target { backup: Some(_), before_flush: false, .. } => Goal::Backup,
+            Target { backup: Some(_), before_flush: false, .. } if !consistent => Goal::Backup,
             _ => Goal::End,
         };
-        match target.before_flush {
-            true => self.plan_before_flush(goal, backups).await,
-            false => self.plan_to(goal, &backups).await,
+        if target.before_flush {
+            return self.resolve_flush(goal, backups, consistent).await;
         }
+        if consistent && !matches!(goal, Goal::Index(_)) && self.has_shards().await? {
+            let (base, time) =
+                self.common_time(target.time_ms.unwrap_or(u64::MAX), &backups).await?;
+            return Ok((base, Goal::Time(time), None));
+        }
+        Ok((self.newest_before(goal, &backups).await?, goal, None))
     }
 
-    async fn plan_to(&self, goal: Goal, backups: &[BackupId]) -> Result<Plan> {
-        let (backup, parts) = self.newest_before(goal, backups).await?;
-        if parts.len() > 1 && matches!(goal, Goal::Index(_)) {
+    /// The latest time up to `limit_ms` that all shards reach, and the backup that leads there.
+    async fn common_time(&self, limit_ms: u64, backups: &[BackupId]) -> Result<(Base, u64)> {
+        for id in backups.iter().rev().filter(|id| id.time_ms <= limit_ms) {
+            let base = self.base(*id, self.readable_parts(*id).await?).await?;
+            let extents = self.extents_from(&base, &Scope::ALL).await?;
+            let time = extents.iter().map(|it| it.complete_ms).fold(limit_ms, u64::min);
+            if base.parts.iter().all(|part| part.time_ms <= time) {
+                return Ok((base, time));
+            }
+        }
+        let why = "no backup was finished before a time that the archives of all shards cover; \
+                   choose a time with --to-time instead of --consistent";
+        Err(Error::OutOfReach(why.into()))
+    }
+
+    async fn plan_to(&self, base: Base, goal: Goal, scope: Scope) -> Result<Plan> {
+        if base.parts.len() > 1 && matches!(goal, Goal::Index(_)) {
             return Err(no_one_index());
         }
-        let courses = stream::iter(Part::by_shard(&parts))
-            .map(async |(shard, part)| self.archive(shard).course(backup, part.index, goal).await);
+        let starts: Vec<(ShardId, u64)> = Part::by_shard(&base.parts)
+            .filter(|(shard, part)| scope.needs(*shard, &part.slots))
+            .map(|(shard, part)| (shard, part.index))
+            .collect();
+        let courses = stream::iter(starts).map(|(shard, at)| self.course(&base, shard, at, goal));
         let courses: Vec<_> = courses.buffered(REQUESTS_MAX).try_collect().await?;
-        let plan = Plan { backup, goal, courses };
+        let plan = Plan { backup: base.backup, goal, base, scope, portion: None, courses };
         plan.check_is_passed(plan.courses.iter().map(|it| it.is_open && !it.splits))?;
         Ok(plan)
     }
 
-    async fn plan_before_flush(&self, bound: Goal, mut backups: Vec<BackupId>) -> Result<Plan> {
+    /// Every flush reaches the system shard first, so its archive identifies the last one.
+    async fn resolve_flush(
+        &self,
+        bound: Goal,
+        mut backups: Vec<BackupId>,
+        consistent: bool,
+    ) -> Result<Resolved> {
         let index = match bound {
-            Goal::Index(index) => Some(index),
-            _ => match &self.plan_to(bound, &backups).await? {
-                Plan { backup, courses, .. } if courses.is_empty() => Some(backup.index),
-                Plan { courses, .. } => (courses.len() == 1).then_some(courses[0].index),
-            },
+            Goal::Index(index) => index,
+            _ => {
+                let base = self.newest_before(bound, &backups).await?;
+                let system = Scope { slots: 0..0, has_system: true };
+                let scope = if base.parts.len() > 1 { system } else { Scope::ALL };
+                let plan = self.plan_to(base, bound, scope).await?;
+                plan.courses.first().map_or(plan.backup.index, |it| it.index)
+            }
         };
-        let flush = match index {
-            Some(index) => self.archive(ShardId::SYSTEM).last_flush(index).await?,
-            None => None,
-        };
-        let unsplit = self.last_unsplit().await?;
-        let Some(flush) = flush.filter(|it| it.index <= unsplit) else {
-            return Err(self.no_one_flush().await);
+        let archive = self.archive(ShardId::SYSTEM);
+        let Some(flush) = archive.last_flush(index).await? else {
+            let why = "the archive has no FLUSHALL or FLUSHDB after the first split; to find an \
+                       earlier one, add --to-time with a time before the split";
+            return Err(Error::OutOfReach(why.into()));
         };
         backups.retain(|backup| backup.index < flush.index);
-        let mut plan = self.plan_to(Goal::Index(flush.index), &backups).await?;
-        plan.courses.iter_mut().for_each(|it| it.last = Some(flush.before.encode_to_vec().into()));
-        Ok(plan)
-    }
-
-    /// Every flush comes to the first shard, which so tells about when the last one was.
-    async fn no_one_flush(&self) -> Error {
-        let archive = self.archive(ShardId::from_slot(0));
-        let found = async { archive.last_flush(archive.span().await.ok()??.last).await.ok()? };
-        let told = |ms| {
-            format!(
-                "; the first shard was last flushed at {}, but other shards may have been flushed \
-                 earlier",
-                time_text(ms)
-            )
-        };
-        let when = found.await.map(|flush| told(flush.before.now_ms)).unwrap_or_default();
-        Error::OutOfReach(format!(
-            "shards are flushed independently, so use --to-time with a time before the flush \
-             began{when}"
-        ))
+        let base = self.newest_before(Goal::Index(flush.index), &backups).await?;
+        if base.parts.len() <= 1 && flush.index <= self.last_unsplit().await? {
+            return Ok((base, Goal::Index(flush.index), Some(flush.before.encode_to_vec().into())));
+        }
+        if matches!(bound, Goal::Index(_)) {
+            return Err(no_one_index());
+        }
+        let flush = archive.sharded_flush(&flush).await?;
+        let base = self.newest_before(Goal::Flush(flush), &backups).await?;
+        if !consistent {
+            return Ok((base, Goal::Flush(flush), None));
+        }
+        backups.retain(|backup| *backup <= base.backup);
+        let (base, until_ms) = self.common_time(flush.time_ms, &backups).await?;
+        Ok((base, Goal::Flush(ShardedFlush { until_ms, ..flush }), None))
     }
 
     /// The newest backup of which no part is beyond a goal.
-    async fn newest_before(&self, goal: Goal, all: &[BackupId]) -> Result<(BackupId, Vec<Part>)> {
-        let is_early = |index, time_ms| match goal {
+    async fn newest_before(&self, goal: Goal, all: &[BackupId]) -> Result<Base> {
+        let is_early = |index: u64, time_ms: u64| match goal {
             Goal::Index(last) => index <= last,
             Goal::Time(last) => time_ms <= last,
-            Goal::Backup | Goal::End => true,
+            Goal::Flush(flush) => time_ms < flush.time_ms,
+            Goal::Backup | Goal::End | Goal::Reachable => true,
         };
-        for id in all.iter().rev().filter(|id| is_early(id.index, id.time_ms)) {
-            let parts = self.readable_parts(*id).await?;
+        let mut early = all.to_vec();
+        early.retain(|id| is_early(id.index, id.time_ms));
+        while let Some(id) = early.pop() {
+            let parts = self.readable_parts(id).await?;
             // Its parts were taken after it had got its name.
             if parts.iter().all(|part| is_early(id.index, part.time_ms)) {
-                return Ok((*id, parts));
+                return self.base(id, parts).await;
             }
         }
         Err(Error::OutOfReach(format!("no backup is early enough for {}", goal.text())))
+    }
+
+    async fn base(&self, backup: BackupId, parts: Vec<Part>) -> Result<Base> {
+        Ok(Base { backup, parts, watermarks: self.watermarks().await? })
     }
 
     /// Whether the cluster has split, as far as that has left anything here.
@@ -203,81 +303,54 @@ impl Repository {
     }
 }
 
-impl Archive {
-    /// The way to a goal from the state after a log index, which a backup has or leads to.
-    pub(super) async fn course(&self, backup: BackupId, after: u64, goal: Goal) -> Result<Course> {
-        let (shard, segments) = (self.shard, Vec::new());
-        let mut course = Course {
-            shard,
-            after,
-            index: after,
-            last: None,
-            segments,
-            is_open: false,
-            splits: false,
-        };
-        let end = if goal == Goal::Backup { after } else { self.lengthen(&mut course).await? };
-        let wanted = match goal {
-            Goal::Index(index) => index,
-            Goal::Time(time) => self.index_at(time, &mut course).await?.unwrap_or(end),
-            Goal::Backup | Goal::End => end,
-        };
-        if course.index < wanted {
-            let goal = if goal == Goal::End { Goal::Index(wanted) } else { goal };
-            return Err(out_of_reach(backup, &course, goal));
-        }
-        course.segments.retain(|segment| segment.first <= wanted && after < wanted);
-        Ok(Course { index: wanted, ..course })
-    }
-
-    /// Has a course go as far as the segments do without a gap. Returns the last entry that the archive should have.
-    async fn lengthen(&self, course: &mut Course) -> Result<u64> {
-        // Only this shows that the last segments are missing. It is written after them, so it is read before.
-        let noted = self.noted().await?.map(|span| span.last);
-        let all = self.segments().await?;
-        (course.segments, course.index) = (chain(&all, course.after), reach(&all, course.after));
-        course.is_open = noted.is_none() && all.is_empty();
-        Ok(all.iter().map(|it| it.last).chain(noted).fold(course.after, u64::max))
-    }
-
-    /// The entry before the first one of a later time, if the segments of a course have one. Tells that what it has seen.
-    async fn index_at(&self, time_ms: u64, course: &mut Course) -> Result<Option<u64>> {
-        let read = stream::iter(course.segments.clone()).map(|segment| self.entries(segment));
-        let (mut read, after) = (read.buffered(REQUESTS_MAX), course.after);
-        while let Some(entries) = read.try_next().await? {
-            for entry in entries.iter().filter(|entry| entry.index > after) {
-                if decode(entry).now_ms > time_ms {
-                    return Ok(Some(entry.index - 1));
-                }
-                course.splits |= split::slot_in(entry).is_some();
-            }
-        }
-        course.is_open = true;
-        Ok(None)
-    }
-}
-
 impl Plan {
-    /// Fails if all shards end before its time. An idle one has no later entry, so it has to do that another shows the time has passed.
+    /// The time to which all shards are restored, if there is one.
+    #[doc(hidden)]
+    pub fn time_ms(&self) -> Option<u64> {
+        match self.goal {
+            Goal::Time(time) => Some(time),
+            Goal::Flush(flush) => Some(flush.target_ms()),
+            _ => None,
+        }
+    }
+
+    /// The time of the sharded flush that is undone, and of a flush that closely preceded it.
+    #[doc(hidden)]
+    pub fn flush_ms(&self) -> Option<(u64, Option<u64>)> {
+        let Goal::Flush(flush) = self.goal else { return None };
+        Some((flush.time_ms, flush.previous_ms))
+    }
+
+    #[doc(hidden)]
+    pub fn portion(&self) -> Option<&Portion> {
+        self.portion.as_ref()
+    }
+
+    /// Fails if all shards end before the plan's time. Without watermarks, an idle shard always seems to.
     pub(super) fn check_is_passed(&self, mut open: impl Iterator<Item = bool>) -> Result<()> {
         let is_by_time = matches!(self.goal, Goal::Time(_)) && !self.courses.is_empty();
-        match !is_by_time || open.any(|is_open| !is_open) {
-            true => Ok(()),
-            false => Err(Error::OutOfReach(format!(
-                "after backup {} the archive has no entry that is later than {}",
-                self.backup,
-                self.goal.text()
-            ))),
+        match is_by_time && self.scope == Scope::ALL && open.all(|is_open| is_open) {
+            true => Err(self.not_passed()),
+            false => Ok(()),
         }
+    }
+
+    fn not_passed(&self) -> Error {
+        Error::OutOfReach(format!(
+            "after backup {} the archive has no entry that is later than {}",
+            self.backup,
+            self.goal.text()
+        ))
     }
 }
 
 impl Goal {
-    fn text(self) -> String {
+    pub fn text(self) -> String {
         match self {
             Self::Index(index) => format!("log index {index}"),
             Self::Time(time_ms) => time_text(time_ms),
-            Self::Backup | Self::End => "the newest state".into(),
+            Self::Flush(flush) => format!("the flush at {}", time_text(flush.time_ms)),
+            Self::Backup | Self::End | Self::Reachable => "the newest state".into(),
         }
     }
 }
@@ -286,13 +359,4 @@ pub(super) fn no_one_index() -> Error {
     let why = "a log index does not identify a restore point after the first split, because each shard \
          has its own log";
     Error::OutOfReach(format!("{why}: use --to-time"))
-}
-
-fn out_of_reach(backup: BackupId, reached: &Course, wanted: Goal) -> Error {
-    Error::OutOfReach(format!(
-        "after backup {backup} the archive{} reaches log index {}, which is before {}",
-        of_shard(reached.shard),
-        reached.index,
-        wanted.text()
-    ))
 }

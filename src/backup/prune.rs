@@ -29,7 +29,8 @@ impl Repository {
         unused.retain(|it| !used.contains(it) && owner_of(it).is_some_and(|id| id < newest.id));
         self.delete(FILES, unused).await?;
 
-        self.prune_archives(kept).await
+        self.prune_archives(kept).await?;
+        self.prune_watermarks(oldest.id.time_ms).await
     }
 
     /// A shard that some backup lacks is born in the replay of that, and so needs all of its log.

@@ -6,16 +6,21 @@
 //! * One store is open at a time.
 
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use futures::{StreamExt, TryStreamExt, stream};
-use raft::{Committed, ShardId, StateMachine, detached_record};
+use raft::{Committed, ShardId, StateMachine, detached_record, sync_dir};
 use storage::{Options, Shared};
 
-use super::plan::{Course, Goal, no_one_index};
+use super::course::Course;
+use super::plan::{Goal, no_one_index};
+use super::portion::unsharded;
+use super::restore::open;
 use super::{Meter, Plan, REQUESTS_MAX, Repository, Restored, Result, on_disk};
 use talus_base::identity::Seed;
-use talus_replication::keyspace::{Home, Keyspace, split};
+use talus_replication::keyspace::{Home, Keyspace, founding, split};
 
 const MEMORY_BYTES: usize = 256 << 20;
 
@@ -34,8 +39,8 @@ struct Parent {
     keyspace: Keyspace,
     /// The first store of the seed, beside which the others lie.
     first_store: PathBuf,
-    /// Those that it has borne, and at which log index.
-    children: Vec<(ShardId, u64)>,
+    /// The slots of its children, and the log index of each split.
+    children: Vec<(Range<u16>, u64)>,
 }
 
 impl Replay<'_> {
@@ -47,22 +52,57 @@ impl Replay<'_> {
                 Some(state) => (state, Vec::new()),
                 None => self.shard(&course).await?,
             };
-            restored.push(Restored { is_open: course.is_open, ..state });
+            let state = self.fit_to_scope(course.shard, state).await?;
+            restored.extend(state.map(|state| Restored { is_open: course.is_open, ..state }));
             self.make_room(course.shard).await?;
-            for (child, birth) in children {
-                left.push((self.course_of(child, birth).await?, None));
+            for (slots, birth) in children {
+                let child = ShardId::from_slot(slots.start);
+                match self.plan.scope.needs(child, &slots) {
+                    true => left.push((self.course_of(child, birth).await?, None)),
+                    false => self.remove(child).await?,
+                }
             }
         }
         Ok(restored)
     }
 
+    /// Narrows a replayed store to the scope, or deletes it if it was needed only as an ancestor.
+    async fn fit_to_scope(&self, shard: ShardId, state: Restored) -> Result<Option<Restored>> {
+        let (scope, is_system) = (&self.plan.scope, shard == ShardId::SYSTEM);
+        let slots = scope.clip(&state.slots);
+        if is_system && !state.slots.is_empty() && self.plan.portion.is_some() {
+            return Err(unsharded());
+        }
+        if !scope.needs(shard, &state.slots) {
+            return self.remove(shard).await.map(|()| None);
+        }
+        let fits = if is_system { scope.has_system } else { slots == state.slots };
+        if fits {
+            return Ok(Some(state));
+        }
+        let (from, to) = (self.store_dir(shard), self.seed.shard_dir(slots.start));
+        let rename = move |to: &Path| {
+            let home = home_of(to.to_owned());
+            std::fs::create_dir_all(&home)?;
+            std::fs::rename(from, to)?;
+            sync_dir(&home)
+        };
+        on_disk(&to, rename).await?;
+        let store = open(&to).await?;
+        let (narrowed, record) = (Arc::clone(&store), detached_record(state.index));
+        on_disk(&to, move |_| founding::narrow(&narrowed, slots, record)).await?;
+        let state = Restored::of(&store, &to).await;
+        on_disk(&to, move |_| store.close()).await?;
+        state.map(Some)
+    }
+
     /// Removes the store of a shard, unless it is to be kept.
     pub async fn make_room(&self, shard: ShardId) -> Result<()> {
-        let removes = !self.keeps;
-        let remove = move |dir: &Path| match removes && dir.exists() {
-            true => std::fs::remove_dir_all(dir),
-            false => Ok(()),
-        };
+        if self.keeps { Ok(()) } else { self.remove(shard).await }
+    }
+
+    async fn remove(&self, shard: ShardId) -> Result<()> {
+        let remove = |dir: &Path| if dir.exists() { std::fs::remove_dir_all(dir) } else { Ok(()) };
         on_disk(&self.store_dir(shard), remove).await
     }
 
@@ -73,11 +113,11 @@ impl Replay<'_> {
     async fn course_of(&self, child: ShardId, birth: u64) -> Result<Course> {
         match self.plan.goal {
             Goal::Index(_) => Err(no_one_index()),
-            goal => self.repository.archive(child).course(self.plan.backup, birth, goal).await,
+            goal => self.repository.course(&self.plan.base, child, birth, goal).await,
         }
     }
 
-    async fn shard(&self, course: &Course) -> Result<(Restored, Vec<(ShardId, u64)>)> {
+    async fn shard(&self, course: &Course) -> Result<(Restored, Vec<(Range<u16>, u64)>)> {
         let dir = &home_of(self.store_dir(course.shard));
         let options = Options { waits_for_room: false, ..Options::default() };
         let home = Home::new(dir.clone(), options, Shared::new(MEMORY_BYTES));
@@ -98,8 +138,7 @@ impl Replay<'_> {
         let read = stream::iter(course.segments.clone()).map(|segment| archive.entries(segment));
         let (mut read, mut applied) = (read.buffered(REQUESTS_MAX), course.after);
         while let Some(mut entries) = read.try_next().await? {
-            let commands = entries.iter().flat_map(|entry| &entry.command);
-            let bytes = commands.map(|command| command.len() as u64).sum();
+            let bytes = entries.iter().flat_map(|it| &it.command).map(|it| it.len() as u64).sum();
             self.meter.extend(bytes);
             self.meter.pass(bytes).await;
             entries.retain(|entry| (applied + 1..=course.index).contains(&entry.index));
@@ -129,8 +168,9 @@ impl Parent {
 
     fn split(&mut self, at: u16, index: u64) -> io::Result<()> {
         let home = home_of(Seed::shard_beside(&self.first_store, at));
+        let end = self.keyspace.current().load().slots().end;
         if self.keyspace.split_into(at, detached_record(index), &home)? {
-            self.children.push((ShardId::from_slot(at), index));
+            self.children.push((at..end, index));
         }
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! Restoring: the files of each part of a backup, checked by the digest of their state; then its `replay`.
 //!
 //! Invariants
-//! * The shards that are restored have each slot once.
+//! * The shards that are restored have each slot of the plan's scope once.
 
 use std::fs::{DirBuilder, File};
 use std::io;
@@ -16,7 +16,7 @@ use raft::sync_dir;
 use storage::{Options, SLOTS, Shared, Store};
 use tokio::time::sleep;
 
-use super::catalog::{BACKUPS, CHUNK_BYTES, FILES, Part, StoredFile, has_each_slot_once};
+use super::catalog::{BACKUPS, CHUNK_BYTES, FILES, Part, StoredFile, covers_once};
 use super::replay::{Replay, home_of};
 use super::{BackupId, Error, Meter, Plan, REQUESTS_MAX, Repository, Result, on_disk};
 use talus_base::config::Disk;
@@ -58,7 +58,14 @@ impl Repository {
         keeps: bool,
         meter: &Meter,
     ) -> Result<Result<Vec<Restored>>> {
-        let parts = self.parts(plan.backup).await?;
+        let all = self.parts(plan.backup).await?;
+        let parts: Vec<Part> = Part::by_shard(&all)
+            .filter(|(shard, part)| plan.scope.needs(*shard, &part.slots))
+            .map(|(_, part)| part.clone())
+            .collect();
+        if let Some(portion) = plan.portion.clone() {
+            on_disk(&seed.dir(), move |dir| portion.write(dir)).await?;
+        }
         let (bytes, mut restored) = (Part::bytes(&parts), Ok(Vec::new()));
         on_disk(&seed.dir(), move |dir| check_room(dir, if keeps { bytes } else { 0 })).await?;
         meter.begin(bytes);
@@ -78,6 +85,19 @@ impl Repository {
             replay.make_room(course.shard).await?;
         }
         Ok(restored.and_then(|shards| whole(plan, shards)))
+    }
+
+    /// Restores the latest state of a slot range, stopping at a gap in an archive. The stores are at
+    /// [`Seed::shard_dir`] and cover exactly that range. There are several if it has been split.
+    #[doc(hidden)]
+    pub async fn restore_range(
+        &self,
+        slots: Range<u16>,
+        seed: &Seed,
+        meter: &Meter,
+    ) -> Result<Vec<Restored>> {
+        let plan = self.plan_range(slots).await?;
+        self.restore(&plan, seed, true, meter).await?
     }
 
     /// Restores a part into a directory that does not exist yet, and compares it with the original. So many bytes of
@@ -145,7 +165,7 @@ impl Restored {
 /// The shards in order, if they are the state that a plan is for.
 fn whole(plan: &Plan, mut shards: Vec<Restored>) -> Result<Vec<Restored>> {
     shards.sort_by_key(|shard| (shard.slots.start, shard.slots.end));
-    if !has_each_slot_once(shards.iter().map(|shard| &shard.slots)) {
+    if !covers_once(&plan.scope.slots, shards.iter().map(|shard| &shard.slots)) {
         let why = format!(
             "restoring backup {} produces shards that do not cover every slot exactly once",
             plan.backup

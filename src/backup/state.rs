@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 use utoipa::ToSchema;
 
 use super::archive::of_shard;
-use super::{Backup, Check, Error, Gap, Location, Meter, Schedule, Span, time_text};
+use super::{Backup, BackupId, Check, Error, Gap, Location, Meter, Schedule, Span, time_text};
 use talus_replication::keyspace::Keyspace;
 
 /// An archive that is further behind is worth a warning.
@@ -37,6 +37,9 @@ pub struct State {
     pub job: Mutex<Option<(Job, Arc<Meter>)>>,
     /// Held while a part is written or verified here.
     pub turn: tokio::sync::Mutex<()>,
+    /// A backup that another node has finished and this node has not found at its own location.
+    #[doc(hidden)]
+    pub unseen: Mutex<Option<BackupId>>,
 }
 
 /// What was seen at the location. Times are milliseconds since 1970.
@@ -155,7 +158,13 @@ impl State {
         let failed =
             failed.and_then(|job| job.outcome).map(|why| format!("node {node}: {why}; {CREATE}"));
         let common = [known.gap(), known.overdue(now_ms)].into_iter().filter(|_| leads);
-        [error.or(lags), failed].into_iter().chain(common).flatten().collect()
+        let unshared = self.unseen.lock().map(|id| {
+            format!(
+                "the backup location of node {node} is not shared: it lacks backup {id}; \
+                 give all nodes the same bucket or shared directory as backup.location"
+            )
+        });
+        [error.or(lags), unshared, failed].into_iter().chain(common).flatten().collect()
     }
 }
 

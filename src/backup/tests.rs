@@ -1,5 +1,7 @@
 //! Backups of a keyspace without a node, in a directory.
 
+mod shards;
+
 use std::path::PathBuf;
 
 use bytes::Bytes;

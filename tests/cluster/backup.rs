@@ -23,7 +23,7 @@ impl Backups {
         Self { location: format!("{}/backups", dir.path().display()), env: Vec::new(), dir }
     }
 
-    fn path(&self, name: &str) -> String {
+    pub fn path(&self, name: &str) -> String {
         format!("{}/{name}", self.dir.path().display())
     }
 

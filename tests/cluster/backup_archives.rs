@@ -11,7 +11,7 @@ use super::shards::{QUARTERS, await_steady, await_votes};
 use crate::processes::{Cluster, Node, until};
 
 /// Waits until all that the running nodes have applied is archived.
-fn await_archives(cluster: &Cluster) {
+pub fn await_archives(cluster: &Cluster) {
     let begun = Instant::now();
     for node in cluster.nodes.iter().filter(|node| node.client().is_ok()) {
         until("the archives", || {
@@ -67,8 +67,8 @@ fn a_backup_from_before_all_splits_leads_to_any_moment_after_them() {
         assert_eq!(restored(&backups, &["--to-time", moment]), [all; 4]);
     }
     let said = backups.read("verify", &["--to-time", &before_one], 0, &["4 shards", " 4 keys"]);
-    assert!(said.contains("slots 0 to 4095: as of") && !said.contains("slots 12288"), "{said}");
-    let later = time_text(wall_clock_ms() + 60_000);
+    assert!(!said.contains("slots 12288"), "{said}");
+    let later = time_text(wall_clock_ms() + 3_600_000);
     backups.read("verify", &["--to-time", &later], 1, &["no entry that is later"]);
 
     backups.read("verify", &["--to-index", &index], 0, &[&digest]);
@@ -81,7 +81,7 @@ fn a_backup_from_before_all_splits_leads_to_any_moment_after_them() {
     assert_eq!(node.say("FLUSHALL"), "OK");
     await_archives(&cluster);
     backups.read("verify", &[], 0, &[" 0 keys"]);
-    backups.read("verify", &["--before-flush"], 1, &["--to-time", "was last flushed at"]);
+    backups.read("verify", &["--before-flush"], 0, &["4 shards just before the flush", " 4 keys"]);
     let founded = backups.found("restored", &["--to-time", &before_one]);
     await_steady(&founded, 4);
     assert!(founded.nodes[0].say("ACL USERS").contains("late"));
@@ -185,12 +185,12 @@ fn one_shard_keeps_as_much_log_for_the_archive_as_all_together() {
 }
 
 #[test]
-fn idle_shards_ask_nothing_of_the_location_and_a_gap_in_one_is_told() {
+fn idle_shards_stay_archived_in_an_outage_and_a_gap_in_one_is_told() {
     let backups = Backups::new();
     let cluster = with_a_short_log(&backups, 2);
     let node = &cluster.nodes[0];
     backups.fail_during(|| {
-        // Any request would fail, and the archives would not come up to date.
+        // Only the watermarks fail, which does not delay the archives.
         await_archives(&cluster);
         fill(node, "{a}", 100);
         until("a warning", || warns(node, "cannot use the backup location"));
@@ -209,8 +209,9 @@ fn idle_shards_ask_nothing_of_the_location_and_a_gap_in_one_is_told() {
 fn shards_add_nothing_to_a_folder_that_has_lost_its_backups() {
     let backups = Backups::new();
     let cluster = with_a_short_log(&backups, 2);
-    std::fs::remove_dir_all(&backups.location).unwrap();
-    std::fs::create_dir(&backups.location).unwrap();
+    // The node keeps writing watermarks, so the directory has to go in one step.
+    std::fs::rename(&backups.location, backups.path("moved")).unwrap();
+    std::fs::create_dir_all(&backups.location).unwrap();
     count(&cluster.nodes[0], 1);
     until("no archive", || metric(&cluster.nodes[0], "backup_archive_age_seconds").is_none());
     assert!(backups.objects("shards").is_empty());

@@ -2,12 +2,13 @@
 //! system shard and, if that has split, one for each of the others.
 //!
 //! The node that is first started there founds a cluster with it. Until then it is nobody's: it may be
-//! copied or moved, and every copy founds a cluster of its own.
+//! copied or moved, and every copy founds a cluster of its own. A restore onto several nodes gives each a seed with
+//! only some of the shards.
 //!
 //! Invariants
 //! * A seed is whole from one rename on. Where one was begun and is not whole, no node starts, and the
 //!   next attempt begins anew.
-//! * There is no seed where a node lives, but for what is left of the one that it was founded with.
+//! * There is no seed where a node lives, but for what is left of the one that it first started with.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -49,7 +50,13 @@ impl Seed {
     /// Where in it the store belongs. Its applied record may be any, such as [`raft::detached_record`]: the
     /// log of the cluster goes on after that index.
     pub fn store_dir(&self) -> PathBuf {
-        self.dir().join(STORE)
+        Self::store_in(&self.dir())
+    }
+
+    /// The same for the seed in `dir`.
+    #[doc(hidden)]
+    pub fn store_in(dir: &Path) -> PathBuf {
+        dir.join(STORE)
     }
 
     /// Where the store of the shard belongs that begins at a slot. The directory above it may serve as its home.
@@ -81,6 +88,12 @@ impl Drop for Seed {
 }
 
 impl DataDir {
+    /// The directory of a finished seed, which may not exist.
+    #[doc(hidden)]
+    pub fn seed_dir(&self) -> PathBuf {
+        self.path.join(WHOLE)
+    }
+
     /// The directory of the store that a cluster is to be founded with here, if there is one.
     ///
     /// # Errors

@@ -1,5 +1,6 @@
 //! `talus backup …`. Running nodes take backups; `stored` reads them, and needs no node.
 
+mod report;
 mod stored;
 
 use std::num::NonZeroU64;

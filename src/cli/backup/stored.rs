@@ -6,6 +6,7 @@ use std::time::UNIX_EPOCH;
 use clap::Args;
 use serde::Serialize;
 
+use super::report::{self, Report};
 use super::{PAUSE, show};
 use crate::cli::import::size;
 use crate::cli::progress::bar;
@@ -13,7 +14,7 @@ use crate::cli::say;
 use crate::cli::table::{self, Align};
 use talus_admin::failure::{Failure, data_failure};
 use talus_backup::{
-    ARCHIVED_WITHIN, BackupId, Check, Error, Location, Meter, Part, Plan, Repository, Restored,
+    BackupId, Check, Error, Extent, Location, Meter, Part, Plan, Repository, Restored, Sharding,
     Target, time_text,
 };
 use talus_base::config::files::provide_store_files;
@@ -38,7 +39,7 @@ struct Source {
 struct Wanted {
     #[command(flatten)]
     source: Source,
-    /// Backup to start from. Without --to-index, --to-time or --before-flush, only this backup is restored
+    /// Backup to start from. Without --to-index, --to-time, --before-flush or --consistent, only this backup is restored
     /// [default: the latest archived state]
     #[arg(long, value_name = "ID")]
     backup: Option<BackupId>,
@@ -49,9 +50,11 @@ struct Wanted {
     #[arg(long, value_name = "TIME", value_parser = time_ms, conflicts_with = "to_index")]
     to_time: Option<u64>,
     /// Restore to just before the last FLUSHALL or FLUSHDB, or the last one up to --to-index or --to-time
-    /// (unsharded clusters only)
     #[arg(long)]
     before_flush: bool,
+    /// Restore all shards to the latest time that every archive covers, and list the omitted writes
+    #[arg(long, conflicts_with = "to_index")]
+    consistent: bool,
     /// Maximum read rate per second, such as 50mb; 0 means unlimited
     #[arg(long, value_name = "SIZE", value_parser = size, default_value = "0")]
     bytes_per_s: u64,
@@ -79,7 +82,10 @@ pub struct Verify {
 pub struct Restore {
     #[command(flatten)]
     wanted: Wanted,
-    /// Data directory for the first node of the new cluster
+    /// Restore only part K of N of the shards, such as 2/6. Restore each part on its own machine, with the same options
+    #[arg(long, value_name = "K/N", value_parser = part, conflicts_with = "to_index")]
+    part: Option<(usize, usize)>,
+    /// Data directory for the first node of the new cluster, or for the node that gets --part
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
 }
@@ -104,7 +110,7 @@ impl Source {
 }
 
 impl Wanted {
-    async fn plan(&self) -> Result<(Repository, Plan), Failure> {
+    async fn plan(&self, part: Option<(usize, usize)>) -> Result<(Repository, Plan), Failure> {
         let Self { backup, to_index: index, to_time: time_ms, before_flush, .. } = *self;
         // The newest may be one that was started empty, by mistake.
         let Ok([repository]) = <[_; 1]>::try_from(self.source.repositories().await?) else {
@@ -112,7 +118,9 @@ impl Wanted {
             return Err(Failure::new(text)
                 .help("select one with --cluster; `talus backup list` shows their IDs"));
         };
-        let plan = repository.plan(Target { backup, index, time_ms, before_flush }).await?;
+        let target = Target { backup, index, time_ms, before_flush };
+        let plan =
+            repository.plan_with(target, Sharding { consistent: self.consistent, part }).await?;
         Ok((repository, plan))
     }
 
@@ -126,6 +134,8 @@ impl Wanted {
         verifies: bool,
     ) -> Result<String, Failure> {
         provide_store_files();
+        // The archives may grow during the restore. A failure of the restore itself is reported first.
+        let extents = self.extents(from, plan).await;
         let rate = self.bytes_per_s;
         let (meter, bar) = (Meter::new(move || rate), bar("restoring", 0));
         let restored = async {
@@ -147,64 +157,56 @@ impl Wanted {
             restored = restored => restored?,
             never = shown => never,
         };
-        Ok(format!("backup {} restores to {}\n", plan.backup, self.state_text(plan, &restored)))
+        let may_omit = self.consistent && plan.time_ms().is_some();
+        let state = match &restored[..] {
+            [only] if plan.portion().is_none() && !may_omit => self.unsharded_text(only),
+            shards => {
+                let omitted = match may_omit {
+                    true => Some(from.omitted(plan, shards).await?),
+                    false => None,
+                };
+                let report = Report { plan, shards, extents: extents?, omitted };
+                bar.suspend(|| report.warnings().iter().for_each(|it| eprintln!("warning: {it}")));
+                report.text()
+            }
+        };
+        Ok(format!("backup {} restores to {state}\n", plan.backup))
     }
 
-    fn state_text(&self, plan: &Plan, parts: &[Restored]) -> String {
-        let [Restored { index, time_ms, keys, digest, .. }] = parts else {
-            let (shards, keys) = (parts.len() - 1, parts.iter().map(|it| it.keys).sum::<u64>());
-            return format!(
-                "{shards} shards {}: {keys} keys{}",
-                self.moment(plan, parts),
-                self.open_text(parts)
-            );
-        };
+    /// Where each shard ends, if the target is the end of the archives.
+    async fn extents(&self, from: &Repository, plan: &Plan) -> Result<Option<Vec<Extent>>, Error> {
+        let has_target = plan.time_ms().is_some() || self.to_index.is_some() || self.before_flush;
+        match has_target || self.backup.is_some() {
+            true => Ok(None),
+            false => from.extents(plan).await.map(Some),
+        }
+    }
+
+    fn unsharded_text(&self, state: &Restored) -> String {
+        let Restored { index, time_ms, keys, digest, .. } = state;
         let point =
             if self.before_flush { "just before the flush at log index" } else { "log index" };
         format!("{point} {index}, written at {}: {keys} keys, digest {digest}", time_text(*time_ms))
     }
-
-    /// Which state of several shards it is.
-    fn moment(&self, plan: &Plan, shards: &[Restored]) -> String {
-        let last = time_text(latest_ms(shards));
-        match (self.to_time, self.backup) {
-            (Some(time), _) => format!("at {}", time_text(time)),
-            (None, Some(_)) => format!("with all writes up to {}", time_text(plan.backup.time_ms)),
-            (None, None) => {
-                format!("with all archived writes of each shard, the latest from {last}")
-            }
-        }
-    }
-
-    /// A line for each shard of which the archive does not show that it has all writes that were asked for.
-    fn open_text(&self, shards: &[Restored]) -> String {
-        let line = |it: &Restored| {
-            let whose = match it.slots.is_empty() {
-                true => "users, functions and limits".into(),
-                false => format!("slots {} to {}", it.slots.start, it.slots.end - 1),
-            };
-            format!("\n {whose}: as of {}, where the archived log ends", time_text(it.time_ms))
-        };
-        let wants_newest = self.to_time.is_none() && self.backup.is_none();
-        let recent_ms = latest_ms(shards).saturating_sub(ARCHIVED_WITHIN.as_millis() as u64);
-        let is_open = |it: &&Restored| it.is_open || (wants_newest && it.time_ms < recent_ms);
-        shards.iter().filter(is_open).map(line).collect()
-    }
-}
-
-fn latest_ms(shards: &[Restored]) -> u64 {
-    shards.iter().map(|it| it.time_ms).max().unwrap_or(0)
 }
 
 impl Restore {
     pub async fn run(self) -> Result<(), Failure> {
-        let (repository, plan) = self.wanted.plan().await?;
+        let (repository, plan) = self.wanted.plan(self.part).await?;
         let seed = Seed::begin(&self.data_dir).map_err(data_failure)?;
+        if let Some(portion) = plan.portion() {
+            say(format!("restoring {portion}: {}\n", report::name(&portion.slots())));
+        }
         let outcome = self.wanted.restore(&repository, &plan, &seed, false).await?;
         seed.finish().map_err(data_failure)?;
         let dir = self.data_dir.display();
+        let (join, purpose) = match plan.portion().map(|it| it.number) {
+            None => ("", "bootstrap a cluster from it"),
+            Some(1) => ("", "bootstrap the cluster that the other parts join"),
+            Some(_) => (" --join HOST:PORT", "join the node with part 1"),
+        };
         say(format!(
-            "{outcome}run `talus serve --data-dir {dir}` to bootstrap a cluster from it; add your --config, \
+            "{outcome}run `talus serve --data-dir {dir}{join}` to {purpose}; add your --config, \
              because a backup does not include server.password, admin.token or TLS settings\n"
         ));
         Ok(())
@@ -222,7 +224,7 @@ impl Verify {
     }
 
     async fn restore_in(&self, dir: &Path) -> Result<String, Failure> {
-        let (repository, plan) = self.wanted.plan().await?;
+        let (repository, plan) = self.wanted.plan(None).await?;
         let seed = Seed::begin(dir).map_err(data_failure)?;
         self.wanted.restore(&repository, &plan, &seed, true).await
     }
@@ -302,13 +304,20 @@ impl Listing {
         let range =
             |(first, last): &(u64, u64)| format!(" log index {first} to {last} can be restored\n");
         let ranges: String = self.restorable.iter().map(range).collect();
-        let by_time = " restore a sharded cluster with --to-time; `talus backup verify` checks whether a \
-             point in time can be restored\n";
+        let by_time = " restore a sharded cluster with --to-time, --consistent or --before-flush; \
+             `talus backup verify` checks whether a point in time can be restored\n";
         format!(
             "cluster {}\n{table}{ranges}{}",
             self.cluster,
             if self.has_shards { by_time } else { "" }
         )
+    }
+}
+
+fn part(text: &str) -> Result<(usize, usize), String> {
+    match text.split_once('/').map(|(k, n)| (k.parse::<usize>(), n.parse::<usize>())) {
+        Some((Ok(number), Ok(count))) if (1..=count).contains(&number) => Ok((number, count)),
+        _ => Err("expected K/N with K from 1 to N, such as 2/6".into()),
     }
 }
 

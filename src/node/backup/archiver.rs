@@ -7,7 +7,8 @@
 //! The first backup begins the archive of the system shard. While there is one, every other shard has one, from its birth on.
 //!
 //! Invariants
-//! * A replica whose log is known to be archived costs no request, neither to the location nor to its shard.
+//! * A replica whose log is known to be archived costs no request, neither to the location nor to its shard. Only the
+//!   node's watermarks are renewed.
 //! * Every replica keeps the log that is not archived, but no more of it than for a slow member.
 //! * Only the leader lets an archive go on after a gap, and only when the others have had time to fill it.
 //! * Nobody adds to an archive whose last entry is not in its own history, nor to any other while it knows of such a one; and
@@ -22,9 +23,11 @@ use futures::{StreamExt, stream};
 use raft::{ClusterId, Committed, NodeId, ShardId};
 use tokio::time::{MissedTickBehavior, timeout};
 
-use talus_backup::{Error, Location, Repository, Result, SEGMENT_BYTES, Span};
+use super::watermark::{Publisher, Sample};
+use talus_backup::{Error, Location, Repository, Result, SEGMENT_BYTES, Span, Watermark};
 use talus_base::clock::wall_clock_ms;
 use talus_base::identity::Roster;
+use talus_commands::COMPATIBILITY_LEVEL;
 use talus_server::{Replica, Server, Shards};
 
 /// Between two rounds of a leader; the others take part in every other one.
@@ -49,6 +52,7 @@ pub(super) async fn run(server: Arc<Server>, location: Location) {
         if archiver.life != life_of(&shards.system) {
             archiver = Archiver::new(&shards.system, &location);
             *server.backups.known.lock() = Default::default();
+            *server.backups.unseen.lock() = None;
             server.backups.changed.notify_one();
         }
         if shards.system.barred().is_none() {
@@ -74,7 +78,7 @@ pub(super) async fn catch_up(repository: &Repository, replica: &Replica, index: 
     let first = birth_of(replica).unwrap_or(u64::MAX).min(index.saturating_sub(1));
     let mut span = found.unwrap_or(Span::after(first));
     if !is_own(repository, replica, span, BACKUP_BARRIER_MAX).await? {
-        return Err(Error::OutOfReach("there is no quorum".into()));
+        return Err(Error::OutOfReach("the shard has no quorum".into()));
     }
     while span.last < index {
         let entries = entries_after(replica, span.last, SEGMENT_BYTES).await?;
@@ -136,9 +140,11 @@ struct Archiver {
     rounds: u64,
     /// By shard and member.
     tracks: BTreeMap<(ShardId, NodeId), Track>,
+    watermarks: Publisher,
 }
 
 /// What is remembered of a replica from round to round.
+#[derive(Default)]
 struct Track {
     /// Its archive, which was found to be of its history.
     span: Option<Span>,
@@ -150,6 +156,8 @@ struct Track {
     misses: u32,
     /// This replica has extended the archive beyond its note.
     owes_note: bool,
+    /// The next watermark, which the archive has not reached yet.
+    sample: Option<Sample>,
     error: Option<Error>,
 }
 
@@ -168,7 +176,13 @@ impl Archiver {
     fn new(system: &Replica, location: &Location) -> Self {
         system.hold.set(&system.consensus, 0, None);
         let repository = location.failing_fast().of(system.identity.cluster());
-        Self { life: life_of(system), repository, rounds: 0, tracks: BTreeMap::new() }
+        Self {
+            life: life_of(system),
+            repository,
+            rounds: 0,
+            tracks: BTreeMap::new(),
+            watermarks: Publisher::default(),
+        }
     }
 
     async fn round(&mut self, server: &Server, shards: &Shards) {
@@ -178,20 +192,31 @@ impl Archiver {
         if !visits.iter().any(|visit| visit.track.is_foreign()) {
             let due = visits.iter_mut().filter(|visit| visit.due.is_some());
             all(due.map(|visit| visit.archive(&self.repository)).collect()).await;
+            self.publish_watermarks(&shards.system, &mut visits).await;
         }
-        tell(server, &visits);
+        tell(server, &visits, self.watermarks.error.as_ref());
         self.tracks = visits.into_iter().map(|it| (key_of(&it.replica), it.track)).collect();
         self.rounds += 1;
+    }
+
+    async fn publish_watermarks(&mut self, system: &Replica, visits: &mut [Visit]) {
+        let new: Vec<_> = visits.iter_mut().filter_map(Visit::watermark).collect();
+        // A single log needs none, so an idle unsharded cluster makes no requests.
+        let has_shards = system.current.load().is_split();
+        if has_shards && system.level() >= COMPATIBILITY_LEVEL {
+            let (node, is_idle_turn) = (system.identity.node, self.rounds.is_multiple_of(2));
+            self.watermarks.publish(&self.repository, node, new, is_idle_turn).await;
+        }
     }
 
     /// All replicas, that of the system shard first. One that is new had applied nothing when all was last archived.
     fn visits(&mut self, shards: &Shards, archived_ms: Option<u64>) -> Vec<Visit> {
         let (now_ms, is_for_all) = (wall_clock_ms(), self.rounds.is_multiple_of(2));
         let seen = (0, archived_ms.unwrap_or(now_ms));
-        let new =
-            || Track { span: None, seen, archived_ms, misses: 0, owes_note: false, error: None };
+        let new = || Track { seen, archived_ms, ..Track::default() };
         let visit = |replica: Arc<Replica>| {
             let mut track = self.tracks.remove(&key_of(&replica)).unwrap_or_else(new);
+            track.sample = track.sample.or_else(|| Sample::of(&replica));
             let (leads, now) = (replica.leads(), (replica.consensus.applied(), now_ms));
             let due = (leads || is_for_all).then(|| track.take_turn(now, leads)).flatten();
             Visit { replica, track, leads, due, has_skipped: false }
@@ -224,13 +249,13 @@ fn key_of(replica: &Replica) -> (ShardId, NodeId) {
 }
 
 /// Makes known how far the slowest shard is.
-fn tell(server: &Server, visits: &[Visit]) {
+fn tell(server: &Server, visits: &[Visit], watermark_error: Option<&Error>) {
     let Some(system) = visits.first().map(|visit| &visit.track) else { return };
     let (tracks, mut known) = (|| visits.iter().map(|it| &it.track), server.backups.known.lock());
     let before = std::mem::replace(&mut known.archived, system.span);
     known.archived_ms = tracks().map(|track| track.archived_ms).min().flatten();
     let worst = tracks().filter(|it| it.error.is_some()).max_by_key(|it| it.is_foreign());
-    known.archive_error = worst.and_then(|track| track.error.clone());
+    known.archive_error = worst.and_then(|track| track.error.as_ref()).or(watermark_error).cloned();
     if before.is_some() != system.span.is_some() || visits.iter().any(|visit| visit.has_skipped) {
         // A backup may be due.
         server.backups.changed.notify_one();
@@ -255,6 +280,14 @@ impl Track {
 }
 
 impl Visit {
+    /// Turns the pending sample into a watermark, once the archive has reached it.
+    fn watermark(&mut self) -> Option<Watermark> {
+        let sample = self.track.sample.take()?;
+        let watermark = sample.confirm(&self.replica, self.track.span?.last);
+        self.track.sample = (watermark.is_none() && self.leads).then_some(sample);
+        watermark
+    }
+
     /// Returns whether it has found out how far its archive is.
     async fn look(&mut self, repository: &Repository) -> bool {
         match self.own_span(repository).await {

@@ -42,6 +42,18 @@ pub(super) fn busy(node: NodeId) -> Refusal {
         .help("retry when that backup has finished")
 }
 
+/// The remark on members that do not find a finished backup at their own location.
+fn unshared_text(nodes: &[NodeId]) -> String {
+    if nodes.is_empty() {
+        return String::new();
+    }
+    let nodes = Vec::from_iter(nodes.iter().map(|id| format!("node {id}"))).join(", ");
+    format!(
+        "; the location is not shared with {nodes}: give all nodes the same bucket or shared \
+         directory as backup.location"
+    )
+}
+
 struct Work {
     server: Arc<Server>,
     /// For the part of the system shard. Its meter counts the others, too.
@@ -70,11 +82,12 @@ impl Work {
         self.enter(Phase::Verifying, None);
         let (repository, verified) = (&self.own.repository, self.verify(id).await);
         let verified = repository.note_check(id, &verified).await.and(verified);
-        verified.map_err(|why| format!("{taken} is not verified: {why}"))?;
+        let unshared = unshared_text(&super::announce(&self.server, id).await);
+        verified.map_err(|why| format!("{taken} is not verified: {why}{unshared}"))?;
         let pruned = repository.prune(self.server.config.config().backup.keep as usize).await;
         pruned
             .map_err(|why| format!("{taken} is verified, but pruning old backups failed: {why}"))?;
-        Ok(format!("{taken} is verified"))
+        Ok(format!("{taken} is verified{unshared}"))
     }
 
     /// The backup, and how it is told.

@@ -11,6 +11,8 @@
 mod archiver;
 pub(super) mod job;
 pub(super) mod parts;
+pub(crate) mod restore;
+mod watermark;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -23,7 +25,7 @@ use crate::api::orders::{self, Order};
 use talus_admin::backup::{BackupView, Interval};
 use talus_admin::failure::Failure;
 use talus_admin::{Code, Done, Refusal};
-use talus_backup::{Job, Known, Location, Repository, Schedule, Task};
+use talus_backup::{BackupId, Job, Known, Location, Repository, Schedule, Task};
 use talus_base::clock::{now, steady_clock_ms};
 use talus_base::config::Config;
 use talus_server::Server;
@@ -95,8 +97,29 @@ async fn look(server: &Server, location: &Location) -> talus_backup::Result<Know
     let mut known = server.backups.known.lock();
     known.list_error = found.as_ref().err().cloned();
     let (schedule, (gap, backups), archived) = found?;
+    server.backups.unseen.lock().take_if(|id| backups.iter().any(|it| it.id >= *id));
     (known.schedule, known.backups, known.gap) = (schedule, Some(backups), gap);
     Ok(Known { archived, ..known.clone() })
+}
+
+/// Has all reachable members list the location after a job. Returns those that do not find the backup there.
+async fn announce(server: &Arc<Server>, backup: BackupId) -> Vec<NodeId> {
+    let consensus = server.replica.load().consensus.clone();
+    let mut members = Vec::from_iter(consensus.status().members.into_keys());
+    members.retain(|id| consensus.is_present(*id));
+    let ask = |id: NodeId| async move {
+        let is_found: bool = orders::give(server, id, Order::FindBackup { backup }).await.ok()?;
+        (!is_found).then_some(id)
+    };
+    join_all(members.into_iter().map(ask)).await.into_iter().flatten().collect()
+}
+
+/// Whether this node's location has a backup that a member has just finished.
+pub(super) async fn find(server: &Server, backup: BackupId) -> Result<bool, Refusal> {
+    let known = look(server, own_location(server)?).await?;
+    let is_found = known.backups.iter().flatten().any(|it| it.id >= backup);
+    *server.backups.unseen.lock() = (!is_found).then_some(backup);
+    Ok(is_found)
 }
 
 /// Has the member begin a task that clients need least, unless a job is running.
@@ -172,6 +195,6 @@ fn own_location(server: &Server) -> Result<&Location, Refusal> {
     })
 }
 
-fn repository(server: &Server) -> Result<Repository, Refusal> {
+pub(crate) fn repository(server: &Server) -> Result<Repository, Refusal> {
     Ok(own_location(server)?.of(server.replica.load().identity.cluster()))
 }

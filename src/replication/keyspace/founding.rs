@@ -55,12 +55,10 @@ pub fn copy_within(
     store.checkpoint(&dir).map_err(fault)?;
     let copy = home.open()?;
     let is_system = !copy.is_split() || copy.slots().is_empty();
-    let mut txn = settle(&copy)?;
     if slots != store.slots() {
-        txn.narrow(slots);
-        copy.commit(txn, record.clone()).map_err(fault)?;
-        txn = settle(&copy)?;
+        narrow(&copy, slots, record.clone())?;
     }
+    let mut txn = settle(&copy)?;
     if is_system {
         shard::forget_notes(&mut txn).map_err(fault)?;
     } else {
@@ -75,6 +73,14 @@ pub fn copy_within(
     }
     copy.close().map_err(fault)?;
     dir.parent().map_or(Ok(()), sync_dir)
+}
+
+/// Restricts a store to some of its slots, and leaves it unsettled.
+#[doc(hidden)]
+pub fn narrow(store: &Store, slots: Range<u16>, record: Bytes) -> io::Result<()> {
+    let mut txn = settle(store)?;
+    txn.narrow(slots);
+    store.commit(txn, record).map(drop).map_err(fault)
 }
 
 /// Deletes what has expired, which would otherwise reappear, and then lowers log time.

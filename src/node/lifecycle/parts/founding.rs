@@ -3,6 +3,8 @@
 //! The founder is the only member, of every shard, and their logs begin after the data: who joins is sent a snapshot.
 //! The map is empty at first, as after the first split; the leaders fill it.
 
+mod portion;
+
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -14,15 +16,25 @@ use storage::{SLOTS, Shared, Store};
 use super::{Parts, founder, store_options};
 use crate::membership::unattended;
 use talus_admin::failure::{Failure, data_failure};
+use talus_backup::Portion;
 use talus_base::clock::steady_clock_ms;
-use talus_base::identity::{DataError, Life, Roster, Seed};
+use talus_base::identity::{DataError, Identity, Life, Roster, Seed};
 use talus_replication::keyspace::founding::{Bounds, copy_within};
 use talus_replication::keyspace::shard::Common;
 use talus_replication::keyspace::{self, Home, level};
 
 impl Parts {
     /// The first life of a node in whose data directory there is a seed.
-    pub(super) async fn life_of_seed(&self, seed: PathBuf) -> Result<Life, Failure> {
+    pub(super) async fn life_of_seed(&self) -> Result<Option<Life>, Failure> {
+        let portion = self.portion()?;
+        if let Some(later) = portion.as_ref().filter(|it| it.number > 1) {
+            return self.join_with(later).await.map(Some);
+        }
+        let Some(seed) = self.data.seed().map_err(data_failure)? else { return Ok(None) };
+        self.bootstrap_from(seed, portion).await.map(Some)
+    }
+
+    async fn bootstrap_from(&self, seed: PathBuf, first: Option<Portion>) -> Result<Life, Failure> {
         let (config, path) = (self.live.config(), self.data.path().display());
         if !config.node.join.0.is_empty() && !unattended::is_first(&config) {
             let why =
@@ -30,12 +42,18 @@ impl Parts {
             return Err(Failure::new(why)
                 .help("start this node without --join, then join the other nodes to it"));
         }
-        let mut identity = founder(&config);
+        let mut identity = match &first {
+            Some(it) => Identity::new(portion::cluster_id(it), 1, config.node.cluster_name.clone()),
+            None => founder(&config),
+        };
         let founder = self.prepare_founder(1).map_err(data_failure)?;
         let founder = Founder { time_ms_max: Some(steady_clock_ms()), ..founder };
         let copied = tokio::task::spawn_blocking(move || {
             let store = founder.open(&seed)?;
-            founder.copy(&store, |first| founder.open_shard(&seed, first))?;
+            match first {
+                Some(_) => founder.copy_system(&store, store.level())?,
+                None => founder.copy(&store, |slot| founder.open_shard(&seed, slot))?,
+            }
             keyspace::last_incarnation(&store, 1)
         });
         let copied = copied.await.unwrap_or_else(|error| Err(error.into()));
@@ -48,9 +66,13 @@ impl Parts {
 
     /// Prepares the next life, in which this node founds a cluster under an id.
     pub(super) fn prepare_founder(&self, id: NodeId) -> Result<Founder, DataError> {
+        Ok(self.founder_in(self.data.prepare()?, id))
+    }
+
+    fn founder_in(&self, dir: PathBuf, id: NodeId) -> Founder {
         let options = storage::Options { background: false, ..store_options(&self.live.config()) };
         let (node, shared) = (self.own_node(false), self.shared.clone());
-        Ok(Founder { dir: self.data.prepare()?, id, node, options, shared, time_ms_max: None })
+        Founder { dir, id, node, options, shared, time_ms_max: None }
     }
 }
 
@@ -76,13 +98,6 @@ impl Founder {
     ) -> io::Result<()> {
         let index = system.applied().as_ref().map_or(Ok(0), raft::applied_index)?;
         let common = Common::of(&system.view(0, 0), index).map_err(io::Error::other)?;
-        let copy = |store: &Store, slots: Range<u16>, dir: &Path, level_min| {
-            let home = Home::new(dir.into(), self.options.clone(), self.shared.clone());
-            let record = raft::founding_record(store.applied(), self.id, self.node.clone())?;
-            std::fs::create_dir_all(dir)?;
-            let bounds = Bounds { level_min, time_ms_max: self.time_ms_max };
-            copy_within(bounds, store, slots, &home, &common, record)
-        };
         // If the level rose during a backup, some shards are above the system shard, which must not admit older nodes.
         let mut level = system.level();
         let (roster, mut next) = (Roster::open(&self.dir)?, system.slots().end);
@@ -93,11 +108,34 @@ impl Founder {
             }
             level = level.max(store.level());
             roster.bear(ShardId::from_slot(next), self.id, 0, |dir| {
-                copy(&store, slots.clone(), dir, level)
+                self.copy_shard(&store, slots.clone(), dir, &common, self.bounds(level))
             })?;
             next = slots.end;
         }
-        copy(system, system.slots(), &self.dir.join("shard-0"), level)
+        self.copy_system(system, level)
+    }
+
+    fn copy_system(&self, system: &Store, level: u32) -> io::Result<()> {
+        let dir = self.dir.join("shard-0");
+        self.copy_shard(system, system.slots(), &dir, &Common::default(), self.bounds(level))
+    }
+
+    fn copy_shard(
+        &self,
+        store: &Store,
+        slots: Range<u16>,
+        dir: &Path,
+        common: &Common,
+        bounds: Bounds,
+    ) -> io::Result<()> {
+        let home = Home::new(dir.into(), self.options.clone(), self.shared.clone());
+        let record = raft::founding_record(store.applied(), self.id, self.node.clone())?;
+        std::fs::create_dir_all(dir)?;
+        copy_within(bounds, store, slots, &home, common, record)
+    }
+
+    fn bounds(&self, level_min: u32) -> Bounds {
+        Bounds { level_min, time_ms_max: self.time_ms_max }
     }
 
     fn open_shard(&self, seed: &Path, first: u16) -> io::Result<(Arc<Store>, Range<u16>)> {
