@@ -6,6 +6,8 @@ use std::path::Path;
 
 use bytes::Bytes;
 
+use crate::worker::OnFault;
+
 /// One committed entry, in log order and without gaps.
 #[derive(Debug, Clone)]
 pub struct Committed {
@@ -53,6 +55,13 @@ pub trait StateMachine: Send + 'static {
         _applied: &Bytes,
     ) -> io::Result<Option<Vec<Self::Reply>>> {
         Ok(None)
+    }
+
+    /// The fault handler of this shard, given that of the node. A state machine can intercept the faults that concern only
+    /// its own files; its owner must then shut the shard down.
+    #[doc(hidden)]
+    fn fault_handler(&self, of_node: OnFault) -> OnFault {
+        of_node
     }
 
     /// What makes a checkpoint of the state as it is now or will be a little later; runs elsewhere

@@ -158,6 +158,8 @@ pub(crate) struct Core {
     /// Snapshots that are being read.
     pub held: Held,
     fault: OnceLock<Error>,
+    /// See [`crate::Store::damage`].
+    pub damage: OnceLock<String>,
 }
 
 impl Core {
@@ -203,6 +205,7 @@ impl Core {
             open: shared.open(),
             held: Held::default(),
             fault: OnceLock::new(),
+            damage: OnceLock::new(),
         })
     }
 
@@ -273,6 +276,7 @@ impl Core {
 
     /// Remembers a fault: from now on nothing is committed.
     pub fn fail(&self, error: &Error) {
+        self.note_damage(error);
         let stopped = Fault::Stopped(format!("stopped after: {error}"));
         let _ = self.fault.set(stopped.into());
         self.signal.fail();

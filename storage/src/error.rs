@@ -1,7 +1,7 @@
 //! What can go wrong, in two kinds that are never mixed up.
 //!
 //! [`Error::WrongType`], [`Error::TooLong`] and [`Error::TooMuch`] answer a client and change nothing.
-//! Everything else is a reason for this node to stop: a replica that goes on after a fault may differ
+//! Everything else stops the node, or only the replica if it is `damage`: a replica that goes on after a fault may differ
 //! from the others. Only making a checkpoint or opening a database may be tried again, if it [lacks room](Error::lacks_room).
 
 /// Result of everything in this crate.

@@ -15,7 +15,11 @@ pub const KEY: &str = "balance";
 
 /// A cluster in which one node has another value of the key than the log gave it.
 pub fn with_one_spoiled(voters: usize, spoiled: usize) -> Cluster {
-    let mut cluster = Cluster::start(voters);
+    spoil_one(Cluster::start(voters), spoiled)
+}
+
+/// The same for a cluster that is already running.
+pub fn spoil_one(mut cluster: Cluster, spoiled: usize) -> Cluster {
     let node = &mut cluster.nodes[spoiled];
     assert_eq!(node.ask(&["SET", KEY, "100"]), Reply::OK);
     assert_eq!(node.ask(&["GET", KEY]), Reply::bulk("100"));

@@ -23,7 +23,7 @@ pub(crate) mod send;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -54,6 +54,8 @@ struct Held {
     path: PathBuf,
     manifest: Manifest,
     superseded: AtomicBool,
+    /// Set when a transfer finds that a file differs from the manifest.
+    damage: OnceLock<String>,
 }
 
 impl Drop for Held {
@@ -66,7 +68,7 @@ impl Drop for Held {
 
 impl SnapshotDir {
     fn new(path: PathBuf, manifest: Manifest) -> Self {
-        Self(Arc::new(Held { path, manifest, superseded: AtomicBool::new(false) }))
+        Self(Arc::new(Held { path, manifest, superseded: false.into(), damage: OnceLock::new() }))
     }
 
     /// One that is gone with its last handle, unless it is [adopted](Snapshots::adopt).

@@ -11,7 +11,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use proto::node::v1::consensus_client::ConsensusClient;
-use proto::node::v1::{Route, SnapshotChunk, SnapshotOffer, SnapshotWant};
+use proto::node::v1::{Route, SnapshotChunk, SnapshotFile, SnapshotOffer, SnapshotWant};
+use rustix::io::Errno;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -21,7 +22,9 @@ use tonic::transport::Channel;
 
 use super::{Manifest, SnapshotDir};
 use crate::beside::blocking;
+use crate::consensus::Consensus;
 use crate::convert::{required_vote, vote_out};
+use crate::machine::StateMachine;
 use crate::options::Options;
 use crate::runtime::for_snapshots;
 use crate::stage::{Meter, OnStage, Stage};
@@ -126,9 +129,10 @@ impl Producer {
         self.ship(SnapshotChunk { transfer: self.transfer, ..SnapshotChunk::default() }).await?;
         let mut due = Instant::now();
         for want in wants {
-            let (path, mut offset) = (self.dir.data().join(&want.name), want.offset);
+            let mut reader = Reader::new(&self.dir, &want)?;
             loop {
-                let data = read_at(path.clone(), offset, self.options.snapshot_chunk_bytes).await?;
+                let offset = reader.offset;
+                let data = reader.next(self.options.snapshot_chunk_bytes).await?;
                 // An empty file still needs one chunk to come into being.
                 if data.is_empty() && offset > 0 {
                     break;
@@ -141,7 +145,6 @@ impl Producer {
                 if count == 0 {
                     break;
                 }
-                offset += count;
                 self.pace(&mut due, count).await;
             }
         }
@@ -168,6 +171,62 @@ impl Producer {
     }
 }
 
+impl<S: StateMachine> Consensus<S> {
+    /// Why the current snapshot cannot be sent, if one of its files is damaged. The state machine may share that file.
+    #[doc(hidden)]
+    pub fn snapshot_damage(&self) -> Option<String> {
+        self.0.snapshots.current()?.0.damage.get().cloned()
+    }
+}
+
+/// Reads one file of a snapshot and checks it against the manifest.
+struct Reader<'a> {
+    dir: &'a SnapshotDir,
+    file: &'a SnapshotFile,
+    offset: u64,
+    /// None in a resumed transfer. If that file is damaged, the receiver discards it and asks for all of it.
+    crc: Option<crc32fast::Hasher>,
+}
+
+impl<'a> Reader<'a> {
+    fn new(dir: &'a SnapshotDir, want: &SnapshotWant) -> io::Result<Self> {
+        let file = dir.manifest().files.iter().find(|file| file.name == want.name);
+        let file =
+            file.ok_or_else(|| io::Error::other("the receiver asked for an unknown file"))?;
+        let crc = (want.offset == 0).then(crc32fast::Hasher::new);
+        Ok(Self { dir, file, offset: want.offset, crc })
+    }
+
+    async fn next(&mut self, count: usize) -> io::Result<Bytes> {
+        let is_lost = |error: &io::Error| {
+            Errno::from_io_error(error).is_some_and(|it| [Errno::NOENT, Errno::IO].contains(&it))
+        };
+        let data = match read_at(self.path(), self.offset, count).await {
+            Err(error) if is_lost(&error) => return Err(self.damaged(&error.to_string())),
+            data => data?,
+        };
+        self.offset += data.len() as u64;
+        self.crc.iter_mut().for_each(|crc| crc.update(&data));
+        if self.offset < self.file.size {
+            return if data.is_empty() { Err(self.damaged("truncated")) } else { Ok(data) };
+        }
+        match self.crc.take().map(crc32fast::Hasher::finalize) {
+            Some(crc) if crc != self.file.crc32 => Err(self.damaged("checksum mismatch")),
+            _ => Ok(data),
+        }
+    }
+
+    fn path(&self) -> PathBuf {
+        self.dir.data().join(&self.file.name)
+    }
+
+    fn damaged(&self, why: &str) -> io::Error {
+        let cause = format!("damaged snapshot file {}: {why}", self.path().display());
+        let _ = self.dir.0.damage.set(cause.clone());
+        io::Error::new(io::ErrorKind::InvalidData, cause)
+    }
+}
+
 /// Up to so many bytes; none at the end of the file.
 async fn read_at(path: PathBuf, offset: u64, count: usize) -> io::Result<Bytes> {
     blocking(move || {
@@ -181,10 +240,27 @@ async fn read_at(path: PathBuf, offset: u64, count: usize) -> io::Result<Bytes> 
 
 #[cfg(test)]
 mod tests {
-    use proto::node::v1::SnapshotFile;
-
     use super::*;
     use crate::types::{SnapshotMeta, StoredMembership};
+
+    #[tokio::test]
+    async fn a_changed_truncated_or_missing_file_marks_the_snapshot() {
+        let cases =
+            [(Some("abcdef"), false), (Some("abXdef"), true), (Some("abc"), true), (None, true)];
+        for (content, is_damaged) in cases {
+            let root = tempfile::tempdir().unwrap();
+            let file =
+                SnapshotFile { name: "1.sst".into(), size: 6, crc32: crc32fast::hash(b"abcdef") };
+            let want = SnapshotWant { name: file.name.clone(), offset: 0 };
+            let manifest = Manifest { meta: SnapshotMeta::default(), files: vec![file] };
+            let dir = SnapshotDir::new(root.path().into(), manifest);
+            let mut reader = Reader::new(&dir, &want).unwrap();
+            std::fs::create_dir(dir.data()).unwrap();
+            content.into_iter().for_each(|it| std::fs::write(reader.path(), it).unwrap());
+            while reader.next(4).await.is_ok_and(|data| !data.is_empty()) {}
+            assert_eq!(dir.0.damage.get().is_some(), is_damaged, "{content:?}");
+        }
+    }
 
     #[test]
     fn who_has_more_to_read_may_take_longer() {

@@ -4,7 +4,8 @@
 //! its shard and its generation, so that none ever finds what an earlier one has left.
 //!
 //! Invariants
-//! * A replica runs if and only if it is listed and not removed. Its files are whole before it is listed, and go after.
+//! * A replica runs if and only if it is listed, and neither removed nor set aside. Its files are whole before it is listed, and
+//!   go after.
 //! * No replica is made twice, and none after one of a later generation: it would have forgotten its votes.
 
 use std::collections::BTreeMap;
@@ -16,6 +17,8 @@ use parking_lot::Mutex;
 use raft::{Mutant, NodeId, ShardId, generation_of, replace_file, sync_dir};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
+
+use super::Quarantine;
 
 const FILE: &str = "SHARDS";
 
@@ -41,8 +44,11 @@ pub struct Roster {
     rows: Mutex<BTreeMap<u32, Listed>>,
     /// Children whose parents have yet to apply their splits.
     unborn: Mutex<Vec<ShardId>>,
-    /// Told when a child may start.
+    /// Notified when a child may start, or a replica is damaged.
     pub born: Notify,
+    /// The replicas that are set aside.
+    #[doc(hidden)]
+    pub quarantine: Quarantine,
 }
 
 /// A child does not start before this is dropped.
@@ -59,7 +65,7 @@ impl Roster {
     /// That of the life in a directory. Files of replicas that it does not list are removed.
     ///
     /// # Errors
-    /// When it is damaged, or the files of a replica are gone.
+    /// When it is damaged or missing.
     pub fn open(dir: &Path) -> io::Result<Arc<Self>> {
         let rows = match std::fs::read(dir.join(FILE)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
@@ -74,22 +80,21 @@ impl Roster {
             rows: Mutex::new(rows.unwrap_or_default()),
             unborn,
             born,
+            quarantine: Quarantine::open(dir)?,
         };
         roster.check_files(is_new).map(|()| Arc::new(roster))
     }
 
     fn check_files(&self, is_new: bool) -> io::Result<()> {
-        let dirs: Vec<_> =
+        let mut dirs: Vec<_> =
             self.running().iter().map(|(shard, it)| self.dir_of(*shard, it.member)).collect();
+        dirs.extend(self.quarantine.replicas().iter().map(|it| self.dir_of(it.shard(), it.member)));
         let missing = |path: &Path| {
             io::Error::other(format!(
                 "{}: missing from this node's existing data directory",
                 path.display()
             ))
         };
-        if let Some(gone) = dirs.iter().find(|dir| !dir.is_dir()) {
-            return Err(missing(gone));
-        }
         for entry in std::fs::read_dir(&self.dir)? {
             let path = entry?.path();
             let name = path.file_name().and_then(|it| it.to_str()?.strip_prefix("shard-"));
@@ -106,6 +111,18 @@ impl Roster {
         Ok(())
     }
 
+    /// The state directory.
+    #[doc(hidden)]
+    pub fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    /// Whether a replica is damaged and must not run.
+    #[doc(hidden)]
+    pub fn is_set_aside(&self, shard: ShardId, member: NodeId) -> bool {
+        self.quarantine.contains(shard, member)
+    }
+
     /// Where a replica has its files.
     pub fn dir_of(&self, shard: ShardId, member: NodeId) -> PathBuf {
         self.dir.join(format!("shard-{shard}.{}", generation_of(member)))
@@ -116,7 +133,7 @@ impl Roster {
         ShardId(u32::from(generation_of(member)) << 16 | shard.0)
     }
 
-    /// The replicas that are to run now.
+    /// The replicas that are to run now, unless they are set aside.
     pub fn running(&self) -> Vec<(ShardId, Listed)> {
         let rows = self.rows.lock();
         let (all, unborn) =
@@ -164,6 +181,8 @@ impl Roster {
     /// # Errors
     /// Those of the file system.
     pub fn remove(&self, shard: ShardId, listed: Listed) -> io::Result<()> {
+        // First, or the next start would delete the files of a replica that is set aside.
+        self.quarantine.save()?;
         self.save(Some((shard, Listed { is_removed: true, ..listed })))
     }
 
@@ -241,11 +260,7 @@ mod tests {
         assert!(files.exists() && Roster::open(dir.path()).is_ok() && !files.exists());
 
         assert!(bear(&roster, 0));
-        for lost in [files, dir.path().join(FILE)] {
-            let elsewhere = tempfile::tempdir().unwrap();
-            std::fs::rename(&lost, elsewhere.path().join("it")).unwrap();
-            assert!(Roster::open(dir.path()).unwrap_err().to_string().contains("missing"));
-            std::fs::rename(elsewhere.path().join("it"), &lost).unwrap();
-        }
+        std::fs::remove_file(dir.path().join(FILE)).unwrap();
+        assert!(Roster::open(dir.path()).unwrap_err().to_string().contains("missing"));
     }
 }

@@ -18,7 +18,7 @@ use tokio::net::TcpListener;
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::watch;
 
-use super::supervisor;
+use super::{damage, supervisor};
 use crate::data_failure;
 use crate::membership::join::{self, Joiner};
 use crate::membership::unattended;
@@ -129,8 +129,8 @@ impl Parts {
         life: Life,
         original_is_gone: bool,
     ) -> Result<Arc<Shards>, Failure> {
-        self.data.remove_seed().map_err(data_failure)?;
         let shards = self.open(life).await.map_err(Failure::new)?;
+        self.finish_seed()?;
         let replica = &shards.system;
         self.heed_marks(replica).await;
         if original_is_gone {
@@ -158,8 +158,8 @@ impl Parts {
     }
 
     async fn first_life(&self, listeners: &[TcpListener]) -> Result<Life, Failure> {
-        if let Some(seed) = self.data.seed().map_err(data_failure)? {
-            return self.life_of_seed(seed).await;
+        if let Some(life) = self.life_of_seed().await? {
+            return Ok(life);
         }
         let config = self.live.config();
         let identity = match config.node.join.0.as_slice() {
@@ -198,7 +198,7 @@ impl Parts {
 
     fn own_node(&self, replica: bool) -> Node {
         let names = self.live.config().advertised();
-        Node { resp: names.resp, rpc: names.rpc, http: names.http, replica, reserved: false }
+        Node { resp: names.resp, rpc: names.rpc, http: names.http, replica, ..Node::default() }
     }
 
     async fn open(&self, mut life: Life) -> Result<Arc<Shards>, String> {
@@ -237,8 +237,10 @@ impl Parts {
             on_stage: on_stage(&self.telemetry),
         })
         .await
-        .map_err(|error| error.to_string())?;
+        .map_err(|error| damage::open_error(&current, error))
+        .map_err(|error| damage::explain(life.dir(), &error, error.to_string()))?;
         consensus.progress().set_limits(wait_limits(self.live.clone()));
+        consensus.set_joining(life.identity.joining);
         self.found(&life, &consensus).await?;
         tokio::spawn(hold_until_joined(expecting, consensus.watch()));
         self.service.register(consensus.clone());
@@ -528,8 +530,9 @@ async fn open_files(
             found.into_keys().filter(|log| *log != ShardId::SYSTEM && !listed.contains(log));
         removed.try_for_each(|log| wal.forget(log)).map_err(|error| error.to_string())?;
         let home = Home::new(data.clone(), store_options(&config), shared);
-        let keyspace = Keyspace::open(home)
-            .map_err(|error| format!("the data in {}: {error}", data.display()))?;
+        let keyspace = Keyspace::open(home).map_err(|error| {
+            damage::explain(life.dir(), &error, format!("the data in {}: {error}", data.display()))
+        })?;
         Ok((wal, keyspace.listed_in(Arc::clone(&roster), life.identity.node), roster))
     });
     opened.await.map_err(|error| error.to_string())?

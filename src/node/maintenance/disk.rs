@@ -121,10 +121,9 @@ async fn compact(server: Arc<Server>) {
         }
         let stores = Vec::from_iter(shards.replicas().iter().map(|it| it.current.load_full()));
         // No commit may come that would notice a fault in the background.
-        stores
-            .iter()
-            .try_for_each(|store| store.check())
-            .unwrap_or_else(|fault| talus_base::fault::fatal(&fault));
+        for store in &stores {
+            store.check().unwrap_or_else(|fault| talus_server::damage::contain(store, &fault));
+        }
         // While the data may not grow, nearly every change deletes something.
         let changes = Some(server.telemetry.counters.keyspace_changes.get());
         let has_shrunk = replica.consensus.lacks_room() && changes != changes_seen;

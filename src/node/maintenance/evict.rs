@@ -170,9 +170,8 @@ async fn round(
     }
     let (store, now, from) =
         (replica.current.load_full(), replica.packer.now_ms(), cursors.clone());
-    let sampled =
-        tokio::task::spawn_blocking(move || sample(&store, policy, now, from)).await.ok()?;
-    let (candidates, next) = sampled.unwrap_or_else(|fault| talus_base::fault::fatal(&fault));
+    let sampled = move || talus_server::damage::checked(&store, sample(&store, policy, now, from));
+    let (candidates, next) = tokio::task::spawn_blocking(sampled).await.ok()?.ok()?;
     *cursors = next;
     // A new leader may not have applied yet what the one before has evicted.
     replica.consensus.read_index().await.ok()?;

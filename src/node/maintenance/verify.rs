@@ -24,6 +24,7 @@ use crate::api::orders::{self, Order};
 use talus_admin::backend::State;
 use talus_admin::digest::ReplicaDigest;
 use talus_admin::{ClusterFacts, Code, DigestView, Refusal};
+use talus_commands::COMPATIBILITY_LEVEL;
 use talus_server::{Replica, Server};
 
 /// How long a replica may take over its digest.
@@ -38,6 +39,9 @@ const SCHEDULED_HOLD_MAX: Duration = Duration::from_millis(50);
 const RANGES_MAX: u64 = 256;
 /// So many shards are compared at a time when somebody waits for all of them.
 const SHARDS_MAX: usize = 4;
+
+/// The start of the cause with which a diverged replica is set aside.
+pub(crate) const DIVERGED: &str = "its data differs from the majority's";
 
 /// The digests of all data, at the leader. Nothing follows from them.
 pub(crate) async fn digest(server: &Arc<Server>) -> Result<DigestView, Refusal> {
@@ -128,6 +132,7 @@ async fn verify(
     slots: Range<u16>,
     hold: Duration,
 ) -> Result<DigestView, Refusal> {
+    let members = replica.consensus.status().members;
     let mut view = compare(server, replica, &slots, hold).await?;
     let place =
         format!("in slots {} to {} at log index {}", slots.start, slots.end - 1, view.index);
@@ -142,8 +147,15 @@ async fn verify(
     let own = server.replica.load().identity.node;
     view.diverged.sort_by_key(|id| *id == own);
     let mut outcome = Ok(());
+    let can_repair = server.replica.load().level() >= COMPATIBILITY_LEVEL;
+    let shard = replica.consensus.shard().first_slot().filter(|_| can_repair);
     for id in &view.diverged {
-        let condemned = orders::give(server, *id, Order::Condemn { place: place.clone() });
+        let member = members.keys().copied().find(|it| node_of(*it) == *id).unwrap_or(*id);
+        let order = match shard {
+            Some(shard) => Order::SetAside { shard, member, place: place.clone() },
+            None => Order::Condemn { place: place.clone() },
+        };
+        let condemned = orders::give(server, *id, order);
         if let Err::<(), _>(refusal) = condemned.await {
             let help = format!("it differs {place} and may still serve: talus cluster remove {id}");
             tracing::error!("{refusal}; {help}");
@@ -151,6 +163,17 @@ async fn verify(
         }
     }
     outcome.map(|()| view)
+}
+
+/// Has the host set a diverged replica of a data shard aside, and waits until it no longer serves.
+pub(crate) async fn set_aside(server: &Server, first: u16, member: NodeId, place: &str) {
+    while let Ok(replica) = replica_of(server, Some(first))
+        && replica.consensus.node() == member
+        && replica.barred().is_none()
+    {
+        replica.current.load().mark_damaged(format!("{DIVERGED} {place}"));
+        sleep(Duration::from_millis(20)).await;
+    }
 }
 
 async fn compare(
@@ -262,7 +285,7 @@ async fn remove_and_rejoin(server: Arc<Server>, id: NodeId) -> Result<(), Refusa
     let node = status.members.get(&id).ok_or(MembershipError::UnknownMember(id))?;
     replica.consensus.remove(id, false).await?;
     let address = server.config.config().advertised().resp;
-    let order = Order::Rejoin { address, votes: status.voters.contains(&id) };
+    let order = Order::Rejoin { address, votes: status.is_full_member(id) };
     orders::send(&replica, id, node, order).await.map_err(|refusal| {
         Refusal::new(refusal.code, format!("node {id} is removed, but: {refusal}"))
             .help("start it with --join and an empty --data-dir")

@@ -14,6 +14,7 @@ use tokio::task::{JoinError, spawn_blocking, yield_now};
 use super::operator::UNLED_MAX;
 use crate::lifecycle::parts::{Packers, store_options};
 use talus_base::config::{Config, files};
+use talus_base::telemetry::history::{Event, EventKind};
 use talus_replication::keyspace::{Current, Home, Keyspace};
 use talus_replication::router::Packer;
 use talus_server::{Allocator, Server, Shards};
@@ -75,6 +76,9 @@ pub trait ReplicaFactory: Send + Sync + 'static {
     /// Called when a replica has been durably removed from the roster.
     fn removed(&self, _shard: ShardId, _member: NodeId) {}
 
+    /// Called when a damaged replica has been set aside or replaced.
+    fn report_damage(&self, _event: Event) {}
+
     /// Stops the node after an unrecoverable I/O error.
     fn stop_node(&self, error: &io::Error);
 }
@@ -88,6 +92,7 @@ impl ReplicaFactory for Packers {
     }
 
     fn open_store(home: Home) -> io::Result<Keyspace> {
+        check_present(&home)?;
         // The store and consensus reserve large buffers that they barely use. On fresh pages these need no resident memory.
         let _ = Allocator::purge();
         Keyspace::open(home).inspect(|_| _ = Allocator::purge())
@@ -106,9 +111,29 @@ impl ReplicaFactory for Packers {
             && shards.system.consensus.claimant_of(shard).is_none()
     }
 
+    fn report_damage(&self, event: Event) {
+        if matches!(event.kind, EventKind::Trouble) {
+            self.telemetry.counters.replicas_set_aside.increment();
+        }
+        self.telemetry.history.add(event);
+    }
+
     fn stop_node(&self, error: &io::Error) {
         talus_base::fault::fatal(error)
     }
+}
+
+/// Fails if a replica has lost its store. Opening it would create an empty one and delete the remains.
+fn check_present(home: &Home) -> io::Result<()> {
+    let store = home.current_dir()?;
+    let Some(dir) = store.parent() else { return Ok(()) };
+    let has_run = dir.join("snapshots").try_exists()?;
+    let required = if has_run { store.join("CURRENT") } else { dir.to_owned() };
+    if required.try_exists()? {
+        return Ok(());
+    }
+    let text = format!("{}: missing from this node's existing data directory", required.display());
+    Err(io::Error::new(io::ErrorKind::NotFound, text))
 }
 
 /// Runs blocking work on the blocking pool. The simulation's single-threaded runtime runs it inline to stay deterministic.

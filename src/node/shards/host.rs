@@ -6,6 +6,8 @@
 //!   empty in a shard before a quorum has its data.
 //! * Which one begins empty, and which one ends, the [`rules`] say.
 
+mod quarantine;
+
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -22,6 +24,7 @@ use tokio::task::JoinHandle;
 use super::context::{ReplicaFactory, blocking};
 use super::operator::UNLED_MAX;
 use super::{PERIOD, rules};
+use crate::lifecycle::damage::open_error;
 use crate::lifecycle::parts::Packers;
 use talus_base::clock::now;
 use talus_base::config::Live;
@@ -66,6 +69,7 @@ impl<F: ReplicaFactory> Host<F> {
     /// # Errors
     /// Why one cannot be opened.
     pub async fn start(self: &Arc<Self>) -> Result<(), String> {
+        let _ = self.shards.roster.set(Arc::clone(&self.roster));
         self.shards.refresh();
         self.open_all().await.map_err(|why| why.to_string())?;
         tokio::spawn(Arc::clone(self).catch_up());
@@ -73,15 +77,23 @@ impl<F: ReplicaFactory> Host<F> {
         Ok(())
     }
 
+    /// The listed replicas that are not set aside.
+    fn in_service(&self) -> Vec<(ShardId, Listed)> {
+        let mut listed = self.roster.running();
+        listed.retain(|(shard, it)| !self.roster.is_set_aside(*shard, it.member));
+        listed
+    }
+
     async fn open_all(&self) -> io::Result<()> {
         // Children first: else their parents, while they apply their splits again, would seem to have their slots.
-        let all = stream::iter(self.roster.running().into_iter().rev());
+        let all = stream::iter(self.in_service().into_iter().rev());
         let open = |(shard, it): (ShardId, Listed)| {
-            self.open_store(shard, it.member).map(move |opened| (shard, it.member, opened))
+            self.open_store(shard, it.member).map(move |opened| (shard, it, opened))
         };
         let mut stores = all.map(open).buffered(OPENING_MAX);
-        while let Some((shard, member, keyspace)) = stores.next().await {
-            let started = async { self.start_replica(shard, member, keyspace?).await }.await;
+        while let Some((shard, listed, keyspace)) = stores.next().await {
+            let started = async { self.start_replica(shard, listed.member, keyspace?).await }.await;
+            let started = self.contain(shard, listed, started).await;
             if started.is_err() {
                 // The process must not end amid RocksDB's work.
                 stores.count().await;
@@ -109,7 +121,11 @@ impl<F: ReplicaFactory> Host<F> {
     /// Waits for what a shard has committed, while this node votes in it. Without a leader there is nothing to wait for.
     async fn await_data(&self, first: u16) {
         let (system, shard, mut led) = (&self.shards.system, ShardId::from_slot(first), now());
-        let votes = |row: &Row| row.voting_nodes().contains(&system.identity.node);
+        let votes = |row: &Row| {
+            let member = row.member_at(system.identity.node);
+            member
+                .is_some_and(|it| row.voters.contains(&it) && !self.roster.is_set_aside(shard, it))
+        };
         while led.elapsed() < UNLED_MAX && self.shards.map().rows.get(&first).is_some_and(votes) {
             if let Some(replica) = self.shards.replica(shard)
                 && replica.consensus.read_index().await.is_ok()
@@ -174,21 +190,27 @@ impl<F: ReplicaFactory> Host<F> {
     }
 
     fn look_after_all(self: &Arc<Self>, jobs: &mut Jobs) {
-        let (map, running) = (self.shards.map(), self.roster.running());
+        let map = self.shards.map();
+        self.tend_quarantine(&map, jobs);
+        let running = self.in_service();
         if !running.is_empty() {
             self.shards.system.consensus.share_log_among(SYSTEM_LOG_PART);
         }
         for (shard, listed) in running.iter().copied() {
-            if jobs.is_busy(shard) {
+            // A job that has just ended may have set the replica aside.
+            if jobs.is_busy(shard) || self.roster.is_set_aside(shard, listed.member) {
                 continue;
             }
             let host = Arc::clone(self);
             match self.shards.replica(shard) {
-                None => jobs.start(shard, host.open_unless_full(shard, listed.member)),
+                None => jobs.start(shard, host.open_unless_full(shard, listed)),
                 Some(it) if rules::is_removed(&map, shard, listed) => {
                     jobs.start(shard, host.delete(it, listed))
                 }
-                Some(it) => it.consensus.share_log_among(running.len()),
+                Some(it) => match self.damage_of(&map, &it) {
+                    Some(cause) => jobs.start(shard, host.set_aside(it, listed, cause)),
+                    None => it.consensus.share_log_among(running.len()),
+                },
             }
         }
         for (first, row) in &map.rows {
@@ -225,9 +247,10 @@ impl<F: ReplicaFactory> Host<F> {
         }
     }
 
-    async fn open_unless_full(self: Arc<Self>, shard: ShardId, member: NodeId) {
-        let opened = self.open_store(shard, member);
-        match opened.and_then(|keyspace| self.start_replica(shard, member, keyspace)).await {
+    async fn open_unless_full(self: Arc<Self>, shard: ShardId, listed: Listed) {
+        let start = |keyspace| self.start_replica(shard, listed.member, keyspace);
+        let opened = self.open_store(shard, listed.member).and_then(start).await;
+        match self.contain(shard, listed, opened).await {
             Err(error) if error.kind() == ErrorKind::StorageFull => {
                 tracing::warn!(first = shard.first_slot(), %error, "disk full: cannot open a new replica until space is freed")
             }
@@ -261,8 +284,8 @@ impl<F: ReplicaFactory> Host<F> {
             .observed_by(self.shards.observer_of(&route));
         let log = system.wal.shard(Roster::log_of(shard, member), None);
         let log = self.factory.open_log(shard, member, log).await?;
-        let consensus =
-            system.consensus.open_beside(DataSetup { shard, member, dir, machine, log }).await?;
+        let opened = system.consensus.open_beside(DataSetup { shard, member, dir, machine, log });
+        let consensus = opened.await.map_err(|error| open_error(&current, error))?;
         consensus.keep_log_bytes(self.live.now().raft.log_keep_bytes.0);
         self.service.register(consensus.clone());
         let packer = self.factory.packer(&consensus, &current);

@@ -7,8 +7,8 @@ use std::time::Duration;
 use raft::Room;
 
 use talus_base::clock::now;
-use talus_base::fault::fatal;
 use talus_base::identity::Roster;
+use talus_server::damage::contain;
 use talus_server::{Replica, Server, Shards};
 
 /// A change of the setting is noticed in this time.
@@ -46,7 +46,7 @@ async fn suspend_unused(shards: &Shards, replicas: Vec<Arc<Replica>>) -> Vec<Arc
                 .wal
                 .uncache(Roster::log_of(replica.consensus.shard(), replica.consensus.node()));
             let stays_open = tokio::task::spawn_blocking(move || {
-                store.suspend().unwrap_or_else(|fault| fatal(&fault));
+                store.suspend().unwrap_or_else(|fault| contain(&store, &fault));
                 // The attempt counts as no use. A reader that came meanwhile is overlooked, which costs it an opening.
                 store.take_was_used();
                 !store.is_suspended()

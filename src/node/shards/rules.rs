@@ -5,6 +5,7 @@
 //!   copy. Unless the older one is stalled, for then the child may need this vote.
 //! * Only a row that is later than the one which made a replica can end it.
 //! * A shard that is not settled neither splits nor changes its members.
+//! * A damaged member is removed only if the undamaged voters are a majority.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,10 +13,10 @@ use std::sync::Arc;
 use raft::{Consensus, NodeId, ShardId, Status, node_of};
 use storage::{SLOTS, Store};
 
-use talus_base::fault::fatal;
-use talus_base::identity::{Listed, Roster};
+use talus_base::identity::{Listed, Roster, SetAside};
 use talus_replication::keyspace::Keyspace;
 use talus_replication::keyspace::shard::Common;
+use talus_server::damage::checked;
 use talus_server::shards::map::{Map, Move, Row};
 
 /// A size is told anew when it has changed by so many bytes, and by a quarter.
@@ -51,12 +52,17 @@ pub fn missing(
     is_stalled: impl Fn(ShardId) -> bool,
 ) -> Option<Listed> {
     let member = row.member_at(node).filter(|it| roster.admits(ShardId::from_slot(first), *it))?;
+    if roster.quarantine.unfit().contains(&first) {
+        return None;
+    }
     let stores = stores();
     let may_bear = |(shard, store): (&ShardId, &Arc<Store>)| {
         store.applied().is_some() && store.slots().contains(&first) && !is_stalled(*shard)
     };
     // One that is yet to be opened may, too. It is looked for last, for it may have been born just now.
-    let is_closed = |(shard, _): &(ShardId, Listed)| !stores.contains_key(shard);
+    let is_closed = |(shard, it): &(ShardId, Listed)| {
+        !stores.contains_key(shard) && !roster.is_set_aside(*shard, it.member)
+    };
     let is_free = !stores.iter().any(may_bear) && !roster.running().iter().any(is_closed);
     is_free.then_some(Listed { member, since: row.version, is_removed: false })
 }
@@ -67,6 +73,41 @@ pub fn is_removed(map: &Map, shard: ShardId, listed: Listed) -> bool {
         |row: &Row| row.voters.contains(&listed.member) || row.learners.contains(&listed.member);
     let row = shard.first_slot().and_then(|first| map.rows.get(&first));
     row.is_some_and(|row| row.version > listed.since && !names(row))
+}
+
+/// The number of voters in the row of shard `first` that are neither damaged nor `member`.
+fn healthy_others(map: &Map, first: u16, row: &Row, member: NodeId) -> usize {
+    let is_damaged = |id: &NodeId| map.plan.damaged.get(&first).is_some_and(|it| it.contains(id));
+    row.voters.iter().filter(|id| **id != member && !is_damaged(id)).count()
+}
+
+/// Whether a shard lacks a majority of undamaged voters without the voter `member`.
+pub(super) fn is_needed(map: &Map, shard: ShardId, member: NodeId) -> bool {
+    let first = shard.first_slot().unwrap_or(0);
+    map.rows.get(&first).is_some_and(|row| {
+        row.voters.contains(&member)
+            && 2 * healthy_others(map, first, row, member) <= row.voters.len()
+    })
+}
+
+/// Whether to open a replica that is set aside, which happens at most once per start. It has its log and its vote, and
+/// checksums keep it from returning wrong data.
+pub(super) fn may_reopen(map: &Map, replica: &SetAside) -> bool {
+    !replica.is_new && !replica.is_diverged && is_needed(map, replica.shard(), replica.member)
+}
+
+/// Whether a shard is back to its former number of healthy voters, or to `wanted`, without a replica that was set aside.
+pub(super) fn is_replaced(map: &Map, replica: &SetAside, wanted: usize) -> bool {
+    let &SetAside { first, member, since, voters, .. } = replica;
+    let is_complete = |row: &Row| healthy_others(map, first, row, member) >= voters.min(wanted);
+    is_removed(map, replica.shard(), Listed { member, since, is_removed: false })
+        && map.rows.get(&first).is_some_and(is_complete)
+}
+
+/// The next damaged member that a leader removes. The planner then restores the number of voters.
+fn next_to_remove(status: &Status, damaged: &BTreeSet<NodeId>) -> Option<NodeId> {
+    let has_majority = 2 * status.voters.difference(damaged).count() > status.voters.len();
+    damaged.iter().copied().find(|id| has_majority && status.members.contains_key(id))
 }
 
 /// The row of a shard with data, by a status of its leader; none at others, and while its members change.
@@ -112,12 +153,18 @@ pub fn next_change(
     if slots.is_empty() {
         return None;
     }
-    if common.is_news_to(&store.view(0, 0)).unwrap_or_else(|fault| fatal(&fault)) {
+    if checked(store, common.is_news_to(&store.view(0, 0))).ok()? {
         return Some(Change::Adopt);
     }
-    let for_good: BTreeSet<_> = system.glance(|it| {
+    if let Some(damaged) = map.plan.damaged.get(&slots.start)
+        && let Some(member) = own.glance(|status| next_to_remove(status, damaged))
+    {
+        return Some(Change::Remove(member));
+    }
+    let mut for_good: BTreeSet<_> = system.glance(|it| {
         it.members.iter().filter(|(_, node)| node.replica).map(|(id, _)| *id).collect()
     });
+    for_good.retain(|node| map.plan.unfit.get(&slots.start).is_none_or(|it| !it.contains(node)));
     // The child would have the learner of a move, too, and send it all the data once more.
     let is_copied = own.glance(|it| it.learners.iter().any(|id| !for_good.contains(&node_of(*id))));
     // From the middle, so that the halves go on side by side.
@@ -125,7 +172,7 @@ pub fn next_change(
     if let Some(at) = splits.get(splits.len() / 2).filter(|_| !is_copied) {
         return Some(Change::Split(**at));
     }
-    let moving = map.plan.moving.filter(|it| it.shard == slots.start);
+    let moving = map.plan.move_of(slots.start);
     own.glance(|status| change_of_members(status, moving, &for_good))
 }
 
@@ -180,6 +227,47 @@ mod tests {
         let (both, done) = ([1, 2, 3, new], [2, 3, new]);
         assert_eq!(next(&both, &[]), Some(Change::Remove(1)));
         assert_eq!(next(&done, &[]), None);
+    }
+
+    #[test]
+    fn only_a_healthy_majority_removes_a_damaged_member() {
+        let three = status(&[1, 2, 3], &[4]);
+        assert_eq!(next_to_remove(&three, &[3].into()), Some(3));
+        assert_eq!(next_to_remove(&three, &[4].into()), Some(4));
+        assert_eq!(next_to_remove(&three, &[2, 3].into()), None);
+        assert_eq!(next_to_remove(&status(&[1, 2], &[]), &[2].into()), None);
+        assert_eq!(next_to_remove(&status(&[1, 2, member_id(3, 1)], &[]), &[3].into()), None);
+    }
+
+    fn map_with(voters: &[NodeId], damaged: &[NodeId]) -> Map {
+        let mut map = Map::default();
+        let voters = voters.iter().copied().collect();
+        map.rows.insert(0, Row { version: 9, voters, ..Row::default() });
+        map.plan.damaged.insert(0, damaged.iter().copied().collect());
+        map
+    }
+
+    fn set_aside() -> SetAside {
+        let (cause, is_diverged, is_new) = Default::default();
+        SetAside { first: 0, member: 3, since: 5, voters: 3, cause, is_diverged, is_new }
+    }
+
+    #[test]
+    fn damaged_files_are_kept_until_the_shard_has_all_voters_again() {
+        let new = member_id(3, 1);
+        assert!(!is_replaced(&map_with(&[1, 2, 3], &[3]), &set_aside(), 3));
+        assert!(!is_replaced(&map_with(&[1, 2], &[]), &set_aside(), 3));
+        assert!(!is_replaced(&map_with(&[1, 2, new], &[2]), &set_aside(), 3));
+        assert!(is_replaced(&map_with(&[1, 2, new], &[]), &set_aside(), 3));
+    }
+
+    #[test]
+    fn a_needed_replica_is_reopened_after_a_restart_unless_it_has_diverged() {
+        let needed = map_with(&[1, 2, 3], &[2, 3]);
+        assert!(may_reopen(&needed, &set_aside()));
+        assert!(!may_reopen(&needed, &SetAside { is_new: true, ..set_aside() }));
+        assert!(!may_reopen(&needed, &SetAside { is_diverged: true, ..set_aside() }));
+        assert!(!may_reopen(&map_with(&[1, 2, 3], &[3]), &set_aside()));
     }
 
     #[test]

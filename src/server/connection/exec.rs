@@ -296,7 +296,7 @@ impl Reading {
     ) -> Result<(), ReplyError> {
         keyspace::placement::check(view, &self.item)?;
         let holds = keyspace::watches_hold(view, &self.item.watches);
-        if !holds.unwrap_or_else(|fault| talus_base::fault::fatal(&fault)) {
+        if !holds.map_err(|fault| crate::damage::of_view(view, &fault))? {
             return outlet.write(self.protocol, |out| {
                 let _ = out.reply(&Reply::NullArray);
                 Ok(())
@@ -341,7 +341,7 @@ impl Reading {
 /// Gives the reply to one request. False if that is an error.
 fn give_one(view: &mut View<'_>, request: &[Bytes], out: &mut ReplyWriter<'_>) -> bool {
     let seed = rand::random();
-    // A fault stops the node here, however much of the reply has left.
+    // A fault abandons the read here, however much of the reply has left.
     let give = |out: &mut ReplyWriter<'_>| {
         talus_commands::give_in_transaction(view, request, seed, out).map_err(refusal)
     };

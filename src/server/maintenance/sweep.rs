@@ -84,7 +84,7 @@ fn has_due(replica: &Replica) -> bool {
     if !replica.leads() {
         return false;
     }
-    let next = replica.current.load().next_deadline();
-    let next = next.unwrap_or_else(|fault| talus_base::fault::fatal(&fault));
+    let store = replica.current.load();
+    let next = crate::damage::checked(&store, store.next_deadline()).unwrap_or_default();
     next.is_some_and(|deadline| deadline <= replica.packer.now_ms())
 }

@@ -62,7 +62,7 @@ async fn digest(server: &Server) -> Result<Reply, ReplyError> {
     let replica = server.replica.load_full();
     read::barrier(&replica).await?;
     server.check_unsplit("DEBUG DIGEST, unlike `talus cluster digest`,")?;
-    let digest = with_store(replica.current.load_full(), |store| store.digest()).await;
+    let digest = with_store(replica.current.load_full(), |store| store.digest()).await?;
     Ok(Reply::simple(forty_digits(&digest)))
 }
 
@@ -76,7 +76,7 @@ async fn digest_values(server: &Server, db: u32, keys: Vec<Bytes>) -> Result<Rep
         keys.iter().map(|key| view.value_digest(key)).collect::<storage::Result<Vec<_>>>()
     });
     let digits = |digest: Option<_>| Reply::simple(forty_digits(&digest.unwrap_or_default()));
-    Ok(Reply::Array(digests.await.into_iter().map(digits).collect()))
+    Ok(Reply::Array(digests.await?.into_iter().map(digits).collect()))
 }
 
 fn forty_digits(digest: &[u8; 16]) -> String {
@@ -88,7 +88,9 @@ fn forty_digits(digest: &[u8; 16]) -> String {
 /// so there is nothing to load.
 async fn reload(server: &Server) -> Reply {
     for replica in server.shards.load_full().replicas() {
-        with_store(replica.current.load_full(), |store| store.flush()).await;
+        if let Err(error) = with_store(replica.current.load_full(), |store| store.flush()).await {
+            return Reply::Error(error);
+        }
     }
     Reply::OK
 }
@@ -97,7 +99,7 @@ async fn object(server: &Server, client: &Client, key: &Bytes) -> Result<Reply, 
     let replica = server.latest_with(std::slice::from_ref(key)).await?;
     let store = replica.current.load();
     let view = store.view(client.db(), replica.packer.now_ms());
-    let header = view.header(key).unwrap_or_else(|fault| talus_base::fault::fatal(&fault));
+    let header = crate::damage::checked(&store, view.header(key))?;
     header
         .map(|header| Reply::simple(describe(&header, view.usage(key).idle_s)))
         .ok_or(ReplyError::NoSuchKey)

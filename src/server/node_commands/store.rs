@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
+use resp::ReplyError;
 use storage::Store;
 
-/// Runs it on a thread of its own. A fault stops the node.
-pub async fn with_store<T, F>(store: Arc<Store>, run: F) -> T
+/// Runs it on a thread of its own. Fails if the store is damaged.
+pub async fn with_store<T, F>(store: Arc<Store>, run: F) -> Result<T, ReplyError>
 where
     T: Send + 'static,
     F: FnOnce(&Store) -> storage::Result<T> + Send + 'static,
 {
-    match tokio::task::spawn_blocking(move || run(&store)).await {
-        Ok(Ok(result)) => result,
-        Ok(Err(fault)) => talus_base::fault::fatal(&fault),
+    match tokio::task::spawn_blocking(move || crate::damage::checked(&store, run(&store))).await {
+        Ok(result) => result,
         Err(panicked) => std::panic::resume_unwind(panicked.into_panic()),
     }
 }

@@ -6,6 +6,7 @@
 use std::io;
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::BytesMut;
 use resp::{Protocol, ReplyError, ReplyWriter};
@@ -16,7 +17,7 @@ use super::look::push_time;
 use super::refusal;
 use crate::connection::wire::Wire;
 use crate::resources::long::Turn;
-use crate::{Replica, Server};
+use crate::{Replica, Server, damage};
 use talus_base::config::Consistency;
 
 /// Pieces of a reply that are ready while the client takes one and another one is made.
@@ -26,12 +27,13 @@ pub const PIECES_WAITING_MAX: usize = 2;
 pub struct Outlet<'a> {
     pieces: mpsc::Sender<BytesMut>,
     turn: &'a mut Turn,
+    has_sent: Arc<AtomicBool>,
 }
 
 impl<'a> Outlet<'a> {
     /// One whose pieces go to a channel.
     pub fn new(pieces: mpsc::Sender<BytesMut>, turn: &'a mut Turn) -> Self {
-        Self { pieces, turn }
+        Self { pieces, turn, has_sent: Arc::default() }
     }
 
     /// Gives bytes as they are; breaks if nobody takes them.
@@ -61,7 +63,8 @@ impl<'a> Outlet<'a> {
 
     /// Gives a piece to the connection, while so many bytes more are held; breaks if that is gone.
     fn hand_over(&mut self, piece: BytesMut, held: usize) -> ControlFlow<()> {
-        let Self { pieces, turn } = self;
+        let Self { pieces, turn, has_sent } = self;
+        has_sent.store(true, Ordering::Relaxed);
         let sent = match pieces.try_send(piece) {
             Err(TrySendError::Full(piece)) => {
                 turn.pause(held, || pieces.blocking_send(piece)).is_ok()
@@ -86,11 +89,18 @@ pub async fn relay<T: Send + 'static>(
     give: impl FnOnce(&mut View<'_>, &mut Outlet<'_>) -> Result<T, ReplyError> + Send + 'static,
 ) -> io::Result<Result<T, ReplyError>> {
     let (pieces, made) = mpsc::channel(PIECES_WAITING_MAX);
-    let give =
-        move |view: &mut View<'_>, turn: &mut Turn| give(view, &mut Outlet::new(pieces, turn));
+    let is_begun = Arc::new(AtomicBool::new(false));
+    let has_sent = Arc::clone(&is_begun);
+    let give = move |view: &mut View<'_>, turn: &mut Turn| {
+        give(view, &mut Outlet { pieces, turn, has_sent })
+    };
     let given = async { Ok(on_snapshot(server, replica, consistency, what, give).await) };
     let (given, ()) = tokio::try_join!(given, wire.relay(made))?;
-    Ok(given)
+    match given {
+        // Closing the connection is the only way to withdraw half a reply.
+        Err(error) if is_begun.load(Ordering::Relaxed) => Err(io::Error::other(error)),
+        given => Ok(given),
+    }
 }
 
 /// Reads from a snapshot.
@@ -124,12 +134,15 @@ pub(crate) async fn on_snapshots<T: Send + 'static>(
     let limits = talus_replication::router::RequestLimits::of(&server.config);
     let work = move |turn: &mut Turn| {
         let snapshots = stores.iter().map(|(store, clock)| {
-            (store.snapshot().unwrap_or_else(|fault| talus_base::fault::fatal(&fault)), *clock)
+            damage::checked(store, store.snapshot()).map(|snapshot| (snapshot, *clock))
         });
-        let snapshots = Vec::from_iter(snapshots);
+        let snapshots = snapshots.collect::<Result<Vec<_>, ReplyError>>()?;
         let mut views = Vec::from_iter(snapshots.iter().map(|(it, clock)| it.view(0, *clock)));
         views.iter().for_each(|view| view.steps().set_read_quota(limits.for_read(view.steps())));
-        read(&mut views, turn)
+        match &stores[..] {
+            [(store, _)] => damage::guard(store, || read(&mut views, turn)),
+            _ => read(&mut views, turn),
+        }
     };
     server.long.run(format!("reading for {}", what.to_uppercase()), work).await
 }
@@ -143,14 +156,14 @@ async fn ready_store(
     // What time keys have left is counted from here. If time is pushed, no key is due by it when they are read.
     let clock = replica.packer.now_ms();
     // Now rather than when a key turns out to be due, for then all would be read again.
-    let next = store.next_deadline().unwrap_or_else(|fault| talus_base::fault::fatal(&fault));
+    let next = damage::checked(&store, store.next_deadline())?;
     if consistency.pushes_time() && next.is_some_and(|deadline| deadline <= clock) {
         push_time(replica).await?;
     }
     // Write-back waits for the running write. Reads queue here, not in the thread pool that all shards share.
     let _turn = replica.write_back.lock().await;
     let drained = drain(Arc::clone(&store)).await;
-    drained.unwrap_or_else(|fault| talus_base::fault::fatal(&fault));
+    damage::checked(&store, drained)?;
     Ok((store, clock))
 }
 

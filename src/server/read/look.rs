@@ -12,7 +12,7 @@ use resp::ReplyError;
 use storage::{RowInFile, View};
 
 use super::barrier;
-use crate::Replica;
+use crate::{Replica, damage};
 use talus_base::config::Consistency;
 
 /// By log time alone, whatever the clock says.
@@ -96,7 +96,7 @@ impl<'a> Looks<'a> {
             Next::Row(_) if self.fetches == FETCHES_MAX => return Ok(false),
             Next::Row(row) => {
                 self.fetches += 1;
-                fetch(self.replica, row, db, keys()).await;
+                fetch(self.replica, row, db, keys()).await?;
             }
         }
         Ok(true)
@@ -140,11 +140,14 @@ pub async fn push_time(replica: &Replica) -> Result<(), ReplyError> {
 }
 
 /// Fetches a row and those of some keys, on a thread that may wait for the disk.
-async fn fetch(replica: &Replica, row: RowInFile, db: u32, keys: Vec<Bytes>) {
+async fn fetch(
+    replica: &Replica,
+    row: RowInFile,
+    db: u32,
+    keys: Vec<Bytes>,
+) -> Result<(), ReplyError> {
     let store = Arc::clone(&replica.current.load());
-    let fetched = tokio::task::spawn_blocking(move || store.fetch(&row, db, &keys)).await;
-    match fetched {
-        Ok(fetched) => fetched.unwrap_or_else(|fault| talus_base::fault::fatal(&fault)),
-        Err(panic) => std::panic::resume_unwind(panic.into_panic()),
-    }
+    let fetch = move || damage::checked(&store, store.fetch(&row, db, &keys));
+    let fetched = tokio::task::spawn_blocking(fetch).await;
+    fetched.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
 }

@@ -33,7 +33,7 @@ use self::script_reads::Logged;
 use super::monitor::report_calls;
 use super::shards::{Reader, Way};
 use super::tracking::cached_keys;
-use super::{Client, Replica, Server};
+use super::{Client, Replica, Server, damage};
 use crate::connection::wire::Wire;
 use crate::pubsub::events::{publish_misses, wants_misses};
 use crate::session::Query;
@@ -163,11 +163,12 @@ impl Reading<'_> {
         Ok(())
     }
 
-    /// Gives the answer of this replica; or, if the query is for a later shard, that one's.
+    /// Gives the answer of this replica; or, if it is damaged or the query is for a later shard, another one's.
     async fn give(&mut self, query: &Query, reply: &Answer) -> io::Result<()> {
         match reply {
-            Answer::Reply(beyond @ Reply::Error(_))
-                if self.server.shards.load().is_sent_on(beyond) =>
+            Answer::Reply(failed @ Reply::Error(error))
+                if self.server.shards.load().is_sent_on(failed)
+                    || (damage::is_unreadable(error) && self.server.is_split()) =>
             {
                 Box::pin(async {
                     let reply = self.ask_elsewhere(query).await;
@@ -490,6 +491,7 @@ fn encode_one(view: &View<'_>, query: &Query, protocol: Protocol) -> Answer {
 fn reply_of(view: &View<'_>, error: talus_commands::Error) -> Reply {
     match error {
         talus_commands::Error::TooMuch if view.steps().is_cut_short() => Reply::Null,
+        talus_commands::Error::Fault(fault) => Reply::Error(damage::of_view(view, &fault)),
         error => Reply::Error(refusal(error)),
     }
 }
@@ -501,6 +503,6 @@ pub fn refusal(error: talus_commands::Error) -> ReplyError {
         talus_commands::Error::TooMuch => {
             talus_base::fault::fatal(&"a read outside of the log has no budget")
         }
-        talus_commands::Error::Fault(fault) => talus_base::fault::fatal(&fault),
+        talus_commands::Error::Fault(fault) => damage::abandon(&fault),
     }
 }

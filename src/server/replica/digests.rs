@@ -9,9 +9,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use storage::Digester;
+use storage::{Digester, Store};
 
-use crate::Replica;
+use crate::{Replica, damage};
 use talus_base::clock::now;
 
 /// How many digests are kept.
@@ -37,17 +37,23 @@ impl Digests {
         kept.iter().find(|(known, _)| known == part).map(|(_, outcome)| Arc::clone(outcome))
     }
 
-    fn compute(&self, part: Part, digester: Digester) {
+    fn compute(&self, part: Part, store: Arc<Store>, digester: Digester) {
         let (index, outcome) = (part.0, Outcome::default());
         let mut kept = self.0.lock();
         kept.truncate(KEPT - 1);
         kept.push_front((part, Arc::clone(&outcome)));
-        tokio::task::spawn_blocking(move || _ = outcome.set((finish(digester, index), now())));
+        tokio::task::spawn_blocking(move || {
+            _ = outcome.set((finish(&store, digester, index), now()))
+        });
     }
 }
 
-fn finish(digester: Digester, index: u64) -> Result<String, String> {
-    let digest = digester.wait().unwrap_or_else(|fault| talus_base::fault::fatal(&fault));
+fn checked<T>(store: &Store, result: storage::Result<T>) -> Result<T, String> {
+    damage::checked(store, result).map_err(|_| "is damaged".into())
+}
+
+fn finish(store: &Store, digester: Digester, index: u64) -> Result<String, String> {
+    let digest = checked(store, digester.wait())?;
     let hashed = digest.applied.as_ref().map(raft::applied_index).transpose();
     if hashed.map_err(|error| error.to_string())? != Some(index) {
         return Err("has moved on".into());
@@ -73,11 +79,10 @@ impl Replica {
             _ => return Err("is behind".into()),
         }
         let store = self.current.load_full();
-        let digester = tokio::task::spawn_blocking(move || store.digester(slots))
-            .await
-            .map_err(|error| error.to_string())?
-            .unwrap_or_else(|fault| talus_base::fault::fatal(&fault));
-        self.digests.compute(part, digester);
+        let begun = tokio::task::spawn_blocking(move || (store.digester(slots), store)).await;
+        let (digester, store) = begun.map_err(|error| error.to_string())?;
+        let digester = checked(&store, digester)?;
+        self.digests.compute(part, store, digester);
         Ok(None)
     }
 }

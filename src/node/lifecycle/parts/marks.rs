@@ -10,6 +10,7 @@ use raft::ClusterId;
 use resp::ReplyError;
 
 use super::{JOIN_MAX, Parts, refused};
+use crate::lifecycle::damage;
 use crate::membership::join::Joiner;
 use talus_server::{Barred, Replica, Server};
 
@@ -48,7 +49,12 @@ impl Parts {
         if old.marks.diverged.is_none() {
             self.close(&replica).await;
         }
-        let begun = self.data.prepare().and_then(|_| self.data.begin(identity));
+        let begun = self.data.prepare().and_then(|dir| {
+            if let Err(error) = damage::carry_over(&replica.state_dir(), &dir) {
+                tracing::warn!(%error, "cannot keep the damaged files");
+            }
+            self.data.begin(identity)
+        });
         self.replace(server, begun.map_err(|e| e.to_string())).await;
         server.reset_logins();
         Ok(())

@@ -16,7 +16,7 @@ use talus_replication::threads::Threads;
 /// Makes the packer of each replica.
 pub struct Packers {
     config: Live,
-    telemetry: Arc<Metrics>,
+    pub(crate) telemetry: Arc<Metrics>,
     threads: Threads,
 }
 
