@@ -1,4 +1,4 @@
-//! There is one move at a time, so none may stay in the plan that cannot end or is not wanted any more.
+//! A move can block others, so it leaves the plan when it cannot finish or is no longer wanted.
 
 use std::time::Instant;
 

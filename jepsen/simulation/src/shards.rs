@@ -121,9 +121,7 @@ impl World {
         let leader = self.leader().and_then(|it| self.nodes[&it.consensus.node()].parts());
         let Some(parts) = leader else { return false };
         let next = planner::revise(&parts.shards, &self.common.live.config(), Plan::default());
-        [&self.requests().pending, &parts.map().plan, &next]
-            .iter()
-            .all(|it| **it == Plan::default())
+        [&self.requests().pending, &parts.map().plan, &next].iter().all(|it| !it.has_work())
     }
 
     /// The power of a node may fail amid the files of a shard, the roster, or what follows that.

@@ -15,8 +15,8 @@ use resp::Reply;
 use super::context::{Context, blocking};
 use super::rules::{self, Change};
 use super::{PERIOD, catch_up};
-use talus_base::fault::fatal;
 use talus_replication::keyspace::{shard, split, users};
+use talus_server::damage::contain;
 use talus_server::shards::Jobs;
 use talus_server::shards::map::{Map, Move, Row};
 use talus_server::{Replica, Shards};
@@ -98,7 +98,7 @@ fn fetch_common(shards: &Shards, replica: &Replica) -> Option<impl Future<Output
     let _ = common.is_news_to(&view);
     let row = view.steps().left()?;
     drop(view);
-    let fetch = move || store.fetch(&row, 0, &[]).unwrap_or_else(|fault| fatal(&fault));
+    let fetch = move || store.fetch(&row, 0, &[]).unwrap_or_else(|fault| contain(&store, &fault));
     Some(async { _ = blocking(fetch).await })
 }
 
@@ -133,10 +133,10 @@ async fn make<C: Context>(shards: Arc<Shards>, replica: Arc<Replica>) {
 async fn make_change(shards: &Shards, replica: &Replica, change: &Change) -> Outcome {
     let consensus = &replica.consensus;
     if let Change::Promote(new) | Change::Replace(_, new) = *change {
-        let planned = shards.map().plan.moving;
+        let planned = shards.map().plan.move_of(replica.current.load().slots().start);
         tokio::select! {
             biased;
-            () = await_another_move(shards, planned) => return Err("the move was cancelled".into()),
+            () = await_interruption(shards, planned) => return Err("the move was cancelled or a replica is damaged".into()),
             has_log = consensus.await_log(new) => has_log?,
         }
     }
@@ -148,7 +148,8 @@ async fn make_change(shards: &Shards, replica: &Replica, change: &Change) -> Out
         Change::Settle => {
             let store = replica.current.load_full();
             let end = store.slots().end;
-            let counts = blocking(move || store.count_foreign()).await??;
+            let count = move || store.count_foreign().inspect_err(|why| _ = store.note_damage(why));
+            let counts = blocking(count).await??;
             agreed(replica.carry_out(shard::settle(end, counts)).await)?;
         }
         Change::Split(at) => split_at(shards, replica, at).await?,
@@ -160,8 +161,12 @@ async fn make_change(shards: &Shards, replica: &Replica, change: &Change) -> Out
     Ok(())
 }
 
-async fn await_another_move(shards: &Shards, planned: Option<Move>) {
-    while planned.is_some() && shards.map().plan.moving == planned {
+/// Returns when the move leaves the plan, or the damaged members of its shard change: those are removed first.
+async fn await_interruption(shards: &Shards, planned: Option<Move>) {
+    let Some(Move { shard, .. }) = planned else { return };
+    let damaged = || shards.map().plan.damaged.get(&shard).cloned();
+    let known = damaged();
+    while shards.map().plan.move_of(shard) == planned && damaged() == known {
         tokio::time::sleep(PERIOD).await;
     }
 }

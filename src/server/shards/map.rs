@@ -57,8 +57,75 @@ pub struct Plan {
     pub is_balancing: bool,
     /// Nodes that are to be removed once they have no replicas.
     pub leaving: BTreeSet<NodeId>,
-    /// The one move that is under way.
+    /// The first of the [moves in progress](Self::moves). Below feature level 5 it is the only one, and the fields after
+    /// it are empty.
     pub moving: Option<Move>,
+    /// The other moves in progress.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub also_moving: Vec<Move>,
+    /// Balancing moves that have not started.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub queue: Option<Queue>,
+    /// The members of the system shard that its leader cannot reach.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub absent: BTreeMap<NodeId, Absence>,
+    /// By first slot: the member IDs of damaged replicas. An entry remains until the replica has been replaced.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub damaged: BTreeMap<u16, BTreeSet<NodeId>>,
+    /// By first slot: the nodes that accept no new replica of that shard.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub unfit: BTreeMap<u16, BTreeSet<NodeId>>,
+    /// By first slot: the average requests per second. Idle shards are omitted.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub load: BTreeMap<u16, u64>,
+}
+
+/// Balancing moves that wait for their shard or their nodes to become free.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Queue {
+    /// The nodes that accepted replicas when the moves were chosen. The queue is discarded if they change.
+    pub targets: BTreeSet<NodeId>,
+    /// The moves, in the order in which they were chosen.
+    pub moves: Vec<Move>,
+}
+
+/// The downtime of a node.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Absence {
+    /// A lower bound of the downtime. It stops growing when repair starts.
+    pub seconds: u64,
+    /// Whether the node was drained when it last answered.
+    pub was_drained: bool,
+}
+
+impl Plan {
+    /// The moves in progress, at most one per shard.
+    pub fn moves(&self) -> impl Iterator<Item = Move> {
+        self.moving.iter().chain(&self.also_moving).copied()
+    }
+
+    /// The move in progress in the shard that starts at slot `first`.
+    pub fn move_of(&self, first: u16) -> Option<Move> {
+        self.moves().find(|it| it.shard == first)
+    }
+
+    /// Replaces the moves in progress.
+    pub fn set_moves(&mut self, moves: impl IntoIterator<Item = Move>) {
+        let mut moves = moves.into_iter();
+        self.moving = moves.next();
+        self.also_moving = moves.collect();
+    }
+
+    /// Whether a split, move, rebalance or removal is pending.
+    pub fn has_work(&self) -> bool {
+        !self.splits.is_empty()
+            || self.is_balancing
+            || !self.leaving.is_empty()
+            || self.moving.is_some()
+            || self.queue.is_some()
+    }
 }
 
 /// A change of the voters of a shard.
@@ -105,15 +172,22 @@ impl Map {
         self.rows.range(..=slot).next_back().map(|(first, row)| (*first, row))
     }
 
-    /// Whether the move that is under way is of the shard of a slot.
+    /// Whether the shard of a slot has a move in progress.
     pub fn moves(&self, slot: u16) -> bool {
-        self.row_of(slot).zip(self.plan.moving).is_some_and(|((first, _), it)| first == it.shard)
+        self.row_of(slot).is_some_and(|(first, _)| self.plan.move_of(first).is_some())
     }
 
-    /// The shard that moves, and the nodes of its voters afterwards. It may have them already.
+    /// Each shard with a move in progress, and the nodes of its voters afterwards. It may have them already.
+    pub fn after_moves(&self) -> impl Iterator<Item = (u16, BTreeSet<NodeId>)> {
+        self.plan.moves().filter_map(move |it| {
+            Some((it.shard, it.applied_to(&self.rows.get(&it.shard)?.voting_nodes())))
+        })
+    }
+
+    /// The first of [`after_moves`](Self::after_moves).
+    #[deprecated(note = "several moves can be in progress; use `after_moves`")]
     pub fn after_move(&self) -> Option<(u16, BTreeSet<NodeId>)> {
-        let it = self.plan.moving?;
-        Some((it.shard, it.applied_to(&self.rows.get(&it.shard)?.voting_nodes())))
+        self.after_moves().next()
     }
 }
 
