@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use storage::{Fault, Txn, View};
 
+use crate::hints::Hints;
 use crate::{COMPATIBILITY_LEVEL, Command, DATABASES};
 
 /// The highest count.
@@ -65,10 +66,13 @@ pub fn in_use(views: &[View<'_>]) -> BTreeSet<u32> {
 }
 
 impl Command {
+    /// Declares that its arguments can name a database.
+    pub(crate) const fn takes_database(self) -> Self {
+        self.hint(Hints::NAMES_DATABASE)
+    }
+
     /// Whether its arguments can name a database. Only these commands pay for reading the count.
     pub(crate) fn names_database(&self) -> bool {
-        matches!(self.name, "select" | "move" | "copy" | "swapdb")
-            || matches!(self.name, "compact" | "compactrange" | "purgelogsto")
-            || matches!(self.name, "talus.evict" | "talus.follow")
+        self.hints.contains(Hints::NAMES_DATABASE)
     }
 }

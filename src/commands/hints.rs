@@ -4,6 +4,8 @@
 //! Whether a command writes or only reads is not among them: that follows from the trait it
 //! implements, so that a row cannot lie about it.
 
+use super::Command;
+
 /// The flags of a command that are written by hand, as a set of bits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Hints(u32);
@@ -31,6 +33,8 @@ impl Hints {
     pub(super) const READ_BUDGET: Self = Self(1 << 23);
     pub(super) const SCRIPT: Self = Self(1 << 24);
     pub(super) const NO_DATA: Self = Self(1 << 25);
+    pub(super) const NAMES_DATABASE: Self = Self(1 << 26);
+    pub(super) const SKIP_MONITOR: Self = Self(1 << 27);
 
     /// In the order Redis prints them, after `write` and `readonly`.
     pub(super) const NAMES: [(Self, &'static str); 15] = [
@@ -59,6 +63,20 @@ impl Hints {
     /// Whether all of `other` is in this set.
     pub const fn contains(self, other: Self) -> bool {
         self.0 & other.0 == other.0
+    }
+}
+
+impl Command {
+    /// Hides the command from MONITOR, although it is not in `@admin`.
+    pub(crate) const fn skips_monitor(self) -> Self {
+        self.hint(Hints::SKIP_MONITOR)
+    }
+
+    /// Whether MONITOR shows the command.
+    #[doc(hidden)]
+    pub fn is_monitored(&self) -> bool {
+        !self.hints.contains(Hints::SKIP_MONITOR)
+            && !self.categories().any(|category| category == Category::Admin)
     }
 }
 

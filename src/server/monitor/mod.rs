@@ -26,7 +26,7 @@ use crate::session::{Ending, Finished, Plan};
 use members::Streams;
 pub use members::{MonitorStream, follow_members_for_monitors, serve_monitor};
 use talus_base::config::value::OutputLimit;
-use talus_commands::{Category, Command, selects};
+use talus_commands::{Command, selects};
 
 /// Who is shown the requests of this node.
 #[derive(Default)]
@@ -97,9 +97,7 @@ pub fn show(server: &Server, client: &Client, mut db: u32, plan: &Plan, other: O
     let mut show = |command: &'static Command, request: &[Bytes]| {
         let exists = |db: &u32| *db < server.access().users().config.databases();
         db = selects(command, request).filter(exists).unwrap_or(db);
-        let is_admin = command.categories().any(|category| category == Category::Admin);
-        // Joining nodes poll the member list. Like Redis's replication handshake, it is not client traffic.
-        if !is_admin && command.name != "talus|members" {
+        if command.is_monitored() {
             show_everywhere(server, line::write(db, client.address(), request));
         }
     };
