@@ -1,4 +1,4 @@
-//! `talus export`: all data at one log index, to a file that gets its name only when it is whole.
+//! `talus export`: a snapshot of all data, to a file that gets its name only when it is whole.
 
 use super::client::Download;
 use super::cluster::Remote;
@@ -9,7 +9,7 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use talus_admin::data::LOG_INDEX;
+use talus_admin::data::{CURSOR, LOG_INDEX};
 use talus_admin::failure::Failure;
 
 #[derive(Args)]
@@ -30,7 +30,7 @@ impl Export {
     pub fn run(self) -> Result<(), Failure> {
         let path = format!("/v1/export?format={}&target={}", self.format, self.target);
         let download = self.remote.client()?.download(&path)?;
-        let index = download.header(LOG_INDEX);
+        let (index, cursor) = (download.header(LOG_INDEX), download.header(CURSOR));
         let copied = match &self.file {
             Some(file) => save(download, file),
             None => copy(download, &mut io::stdout().lock()),
@@ -42,6 +42,9 @@ impl Export {
         let state =
             if index.is_empty() { "of all shards".into() } else { format!("at log index {index}") };
         eprintln!("exported {} {state}", HumanBytes(bytes));
+        if index.is_empty() && !cursor.is_empty() {
+            eprintln!("change feed cursor: {cursor}");
+        }
         Ok(())
     }
 }

@@ -4,18 +4,21 @@
 //! a *record*, in a row of its own. The rows are numbered without gaps, so one is found by a binary search and nothing
 //! has to be read in order. What a record says is for the commands to know.
 //!
+//! Each shard has its own backlog. A split leaves a record in the parent, and the child's backlog starts empty.
+//!
 //! Invariants
 //! * A record never changes, and its number is never used again.
 //! * Records are removed oldest first, in the transaction that says so in the description.
 //! * Records are neither cached nor part of the digest; the description has their checksum.
 
+use std::num::NonZeroU32;
 use std::ops::Range;
 
 use bytes::{Buf, Bytes};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::error::{Result, damaged};
-use crate::layout::RowKey;
+use crate::layout::{BACKLOG_TAG, RowKey};
 use crate::row::{Column, Row, hash};
 use crate::steps::Steps;
 use crate::store::Store;
@@ -24,6 +27,8 @@ use crate::view::View;
 
 /// The name of the description, among the keyspace's own rows.
 const DESCRIPTION: &[u8] = b"backlog";
+/// The name of the feed epoch, which is 0 if the row is absent.
+const EPOCH: &[u8] = b"feed-epoch";
 /// Log index, offset, and the length of the stream.
 const RECORD_HEAD_BYTES: usize = 24;
 /// A backlog that is too large shrinks by about so much with each entry: no entry waits for all of it.
@@ -120,6 +125,14 @@ impl Record {
         self.offset + self.stream.len() as u64
     }
 
+    /// The slots that moved to a child shard, if the entry was a split. Only such a record has an empty stream.
+    #[doc(hidden)]
+    pub fn child_slots(&self) -> Option<Range<u16>> {
+        let mut notes = self.stream.is_empty().then_some(&self.notes[..])?;
+        let (start, end) = (notes.try_get_u16().ok()?, notes.try_get_u16().ok()?);
+        Some(start..end)
+    }
+
     fn decode(row: &Row) -> Result<Self> {
         let mut notes = row.value_from(0);
         let mut number =
@@ -136,7 +149,18 @@ impl Record {
     }
 }
 
+fn decode_epoch(row: &[u8]) -> Result<u32> {
+    let bytes = <[u8; 4]>::try_from(row);
+    Ok(u32::from_be_bytes(bytes.map_err(|_| damaged("backlog", "an epoch of another length"))?))
+}
+
 impl View<'_> {
+    /// See [`Txn::set_feed_epoch`].
+    #[doc(hidden)]
+    pub fn feed_epoch(&self) -> Result<u32> {
+        self.system(EPOCH)?.map_or(Ok(0), |row| decode_epoch(&row))
+    }
+
     /// The backlog, unless it is switched off.
     pub fn backlog(&self) -> Result<Option<Backlog>> {
         Ok(self.backlog_on_or_off()?.filter(Backlog::is_on))
@@ -178,8 +202,7 @@ impl Txn<'_> {
             if is_kept { (RECORD_HEAD_BYTES + stream.len() + notes.len()) as u64 } else { 0 };
         self.make_room(&mut backlog, bytes)?;
         if is_kept {
-            self.put_record(&mut backlog, stream, notes);
-            backlog.bytes += bytes;
+            self.put_record(&mut backlog, self.log_index(), stream, notes);
         }
         if !backlog.is_on() && backlog.rows.is_empty() {
             self.delete_system(DESCRIPTION);
@@ -187,6 +210,23 @@ impl Txn<'_> {
         } else if backlog != before {
             self.put_system(DESCRIPTION, &backlog.encode());
         }
+        Ok(())
+    }
+
+    /// Invalidates all change feed cursors of this shard, because its log indexes may be used again. The epoch must differ
+    /// from the earlier ones. Child shards inherit it.
+    #[doc(hidden)]
+    pub fn set_feed_epoch(&mut self, epoch: NonZeroU32) {
+        self.put_system(EPOCH, &epoch.get().to_be_bytes());
+    }
+
+    /// Records that the entry at `index` gives slots to a child, if the backlog is enabled.
+    #[doc(hidden)]
+    pub fn record_split(&mut self, index: u64, child: Range<u16>) -> Result<()> {
+        let Some(mut backlog) = self.view().backlog()? else { return Ok(()) };
+        let notes = [child.start, child.end].map(u16::to_be_bytes);
+        self.put_record(&mut backlog, index, &[], notes.as_flattened());
+        self.put_system(DESCRIPTION, &backlog.encode());
         Ok(())
     }
 
@@ -212,15 +252,15 @@ impl Txn<'_> {
         Ok(())
     }
 
-    fn put_record(&mut self, backlog: &mut Backlog, stream: &[u8], notes: &[u8]) {
+    fn put_record(&mut self, backlog: &mut Backlog, index: u64, stream: &[u8], notes: &[u8]) {
         let key = RowKey::backlog(backlog.rows.end);
-        let head =
-            [self.log_index(), backlog.offsets.end, stream.len() as u64].map(u64::to_be_bytes);
+        let head = [index, backlog.offsets.end, stream.len() as u64].map(u64::to_be_bytes);
         let row = [key.bytes(), head.as_flattened(), stream, notes].concat();
         backlog.checksum = xxh3_64_with_seed(&row, backlog.checksum);
         self.put_row(Column::System, Row::new(&row, key.bytes().len()));
         backlog.rows.end += 1;
-        backlog.last_index = self.log_index();
+        backlog.last_index = index;
+        backlog.bytes += (RECORD_HEAD_BYTES + stream.len() + notes.len()) as u64;
         backlog.offsets.end += stream.len() as u64;
     }
 }
@@ -231,6 +271,31 @@ impl Store {
     pub fn backlog(&self) -> Result<Option<Backlog>> {
         let row = self.system_row(&RowKey::keyspace(DESCRIPTION))?;
         Ok(row.map(|row| Backlog::decode(row.value())).transpose()?.filter(Backlog::is_on))
+    }
+
+    /// See [`Txn::set_feed_epoch`].
+    #[doc(hidden)]
+    pub fn feed_epoch(&self) -> Result<u32> {
+        self.system_row(&RowKey::keyspace(EPOCH))?.map_or(Ok(0), |row| decode_epoch(row.value()))
+    }
+
+    /// Empties the backlog of a child that was split off at `index`. The records are deleted at once, outside of `txn`, so
+    /// the store must be a newly opened checkpoint that is discarded after a failure.
+    #[doc(hidden)]
+    pub fn restart_backlog(&self, txn: &mut Txn<'_>, index: u64) -> Result<()> {
+        let Some(inherited) = txn.view().backlog_on_or_off()? else { return Ok(()) };
+        let prefix = |tag: u8| u16::from_be_bytes([tag, 0]);
+        let records = prefix(BACKLOG_TAG)..prefix(BACKLOG_TAG + 1);
+        self.core.rocks.writable()?.clear(Column::System, &records)?;
+        let backlog = Backlog {
+            bytes_max: inherited.bytes_max,
+            since: index,
+            kept_after: index,
+            rows: inherited.rows.end..inherited.rows.end,
+            ..Backlog::default()
+        };
+        txn.put_system(DESCRIPTION, &backlog.encode());
+        Ok(())
     }
 
     /// The next records that a backlog had, until they take so many bytes. None if they are no longer kept.
@@ -304,6 +369,38 @@ mod tests {
     fn indexes(store: &Store, after: After) -> Option<Vec<u64>> {
         let records = store.records(&store.backlog().unwrap()?, after, u64::MAX).unwrap()?;
         Some(records.iter().map(|record| record.index).collect())
+    }
+
+    #[test]
+    fn a_split_leaves_a_record_in_the_parent_and_none_in_the_child() {
+        let dir = tempfile::tempdir().unwrap();
+        let open = |name: &str| {
+            Store::open(&dir.path().join(name), &Options::default(), &Shared::new(8 << 20)).unwrap()
+        };
+        let parent = open("parent");
+        entry(&parent, 2, Some(20 * RECORD), b"");
+        entry(&parent, 3, None, b"0123456789");
+        parent.checkpoint(&dir.path().join("child")).unwrap();
+        let mut txn = parent.begin();
+        txn.record_split(4, 100..200).unwrap();
+        parent.commit(txn, Bytes::new()).unwrap();
+        let backlog = parent.backlog().unwrap().unwrap();
+        let records = parent.records(&backlog, After::Index(2), u64::MAX).unwrap().unwrap();
+        assert_eq!(Vec::from_iter(records.iter().map(Record::child_slots)), [None, Some(100..200)]);
+        entry(&parent, 5, Some(0), b"");
+        assert!(!parent.view(0, 0).has_backlog().unwrap(), "the size includes the split record");
+
+        let child = open("child");
+        assert!(child.record(backlog.rows.start).unwrap().is_some());
+        let mut txn = child.begin();
+        child.restart_backlog(&mut txn, 4).unwrap();
+        txn.set_feed_epoch(NonZeroU32::MAX);
+        child.commit(txn, Bytes::new()).unwrap();
+        entry(&child, 5, None, b"0123456789");
+        child.drain().unwrap();
+        assert_eq!(child.record(backlog.rows.start), Ok(None));
+        assert_eq!([3, 4].map(|it| indexes(&child, After::Index(it))), [None, Some(vec![5])]);
+        assert_eq!([parent.feed_epoch(), child.feed_epoch()], [Ok(0), Ok(u32::MAX)]);
     }
 
     #[test]

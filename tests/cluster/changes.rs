@@ -12,21 +12,21 @@ use crate::load::Counting;
 use crate::processes::{Cluster, Node, flat, until, url_at};
 
 /// A client that asks for the changes after those that it has got.
-struct Watcher {
-    client: Client,
+pub struct Watcher {
+    pub client: Client,
     options: &'static str,
     cursor: String,
 }
 
 impl Watcher {
     /// From now on.
-    fn new(node: &Node, options: &'static str) -> Self {
+    pub fn new(node: &Node, options: &'static str) -> Self {
         let cursor = node.say("TALUS CHANGES").trim().into();
         Self { client: node.client().unwrap(), options, cursor }
     }
 
     /// The changes of each entry, in words; or the error.
-    fn next(&mut self) -> Vec<String> {
+    pub fn next(&mut self) -> Vec<String> {
         let line = format!("TALUS CHANGES AFTER {} {}", self.cursor, self.options);
         let reply = self.client.request(&Vec::from_iter(line.split_whitespace())).unwrap();
         let Ok([cursor, entries]) = <[_; 2]>::try_from(items(reply.clone())) else {
@@ -109,7 +109,7 @@ fn a_watcher_is_told_only_what_it_may_read_and_what_is_whole() {
 }
 
 /// Name, id and data of the events of a node, until it breaks off.
-fn events(
+pub fn events(
     node: &Node,
     query: &str,
     last_id: Option<&str>,

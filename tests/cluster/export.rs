@@ -120,23 +120,29 @@ fn a_file_has_the_lowest_version_that_holds_the_data() {
 
 #[needs(redis)]
 #[test]
-fn a_node_that_has_all_shards_exports_them_as_one() {
+fn any_node_exports_all_shards_as_one() {
     let (mut cluster, model) = (with_a_bystander(), Cluster::start(1));
     for node in [&cluster.nodes[0], &model.nodes[0]] {
         say_all(node, &["MSET a 1 b 2 c 3 d 4", "COPY a a DB 9", "COPY b b DB 9", "XADD s 1 f v"]);
     }
-    let refused = try_export(&cluster.nodes[1], &["rdb"], &cluster.dir().join("none"));
-    assert!(
-        String::from_utf8_lossy(&refused.stderr).contains("no replica at this node"),
-        "{refused:?}"
-    );
-    cluster.nodes.swap(0, 1);
-    for format in ["json", "resp"] {
-        let [found, wanted] = [&cluster, &model].map(|it| fs::read(export(it, &[format])).unwrap());
-        assert_eq!(String::from_utf8_lossy(&found), String::from_utf8_lossy(&wanted));
+    // First all shards are local, and then none.
+    for _ in 0..2 {
+        cluster.nodes.swap(0, 1);
+        for format in ["json", "resp"] {
+            let files = [&cluster, &model].map(|it| fs::read(export(it, &[format])).unwrap());
+            assert_eq!(String::from_utf8_lossy(&files[0]), String::from_utf8_lossy(&files[1]));
+        }
     }
+    // Both nodes now have keys in both databases, and the stream is on the remote one.
+    let [from, to] = [0, 1].map(|node| cluster.id(node).to_string());
+    cluster.nodes[0].expect(&["move", "12288", "--from", &from, "--to", &to], 0, &[]);
     let file = export(&cluster, &["rdb"]);
     assert_eq!(magic(&file), "REDIS0010");
+    assert_loaded(Flavor::Redis, &file, &model.nodes[0]);
+    let (port, file) = (cluster.nodes[0].port.to_string(), cluster.dir().join("fetched.rdb"));
+    let output =
+        Command::new("redis-cli").args(["-p", &port, "--rdb"]).arg(&file).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
     assert_loaded(Flavor::Redis, &file, &model.nodes[0]);
 }
 

@@ -4,11 +4,14 @@
 //! * A watcher learns neither name nor value of a key that it may not read.
 //! * The changes of an entry are told together, or not at all.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use resp::{Reply, ReplyError};
 use serde_json::{Value, json};
 use storage::{Kind, Record};
 
+use super::Cursor;
 use super::record::{Recorded, decode};
 use crate::acl::User;
 use crate::errors::refuse;
@@ -36,10 +39,16 @@ pub struct Watch {
 pub struct Page {
     /// The id of the cluster.
     pub cluster: String,
-    /// It has been told all up to this log index.
+    /// It has been told all up to this log index; 0 with shards.
     pub index: u64,
-    /// In the order of the log.
+    /// In the order of each shard's log.
     pub entries: Vec<Entry>,
+    /// The position before the entries.
+    #[doc(hidden)]
+    pub from: Cursor,
+    /// The position after the page.
+    #[doc(hidden)]
+    pub to: Cursor,
 }
 
 /// The changes that one entry of the log has made.
@@ -48,6 +57,8 @@ pub struct Entry {
     /// Its log index.
     pub index: u64,
     changes: Vec<Change>,
+    /// The slots that its shard had at that index, in a sharded cluster.
+    slots: Option<Range<u16>>,
 }
 
 #[derive(Debug)]
@@ -57,7 +68,7 @@ struct Change {
     key: Option<Bytes>,
     kind: Option<Kind>,
     event: String,
-    /// None for a value that comes from a key of which the watcher is not told.
+    /// None for a value that comes from a key of which the watcher is not told, and for the flush of one shard.
     request: Option<Vec<Bytes>>,
 }
 
@@ -104,7 +115,7 @@ impl Watch {
     /// The record is damaged.
     pub fn entry(&self, record: &Record, user: Option<&User>) -> storage::Result<Option<Entry>> {
         let changes = decode(record)?.into_iter().filter_map(|effect| self.change(effect, user));
-        let entry = Entry { index: record.index, changes: changes.collect() };
+        let entry = Entry { index: record.index, changes: changes.collect(), slots: None };
         Ok(Some(entry).filter(|entry| !entry.changes.is_empty()))
     }
 
@@ -140,21 +151,67 @@ impl Page {
         format!("{}-{index}", self.cluster)
     }
 
+    /// The cursor for the next request.
+    #[doc(hidden)]
+    pub fn next_cursor(&self) -> String {
+        match self.to.0.is_empty() {
+            true => self.cursor(self.index),
+            false => format!("{}-{}", self.cluster, self.to),
+        }
+    }
+
     /// The reply to TALUS CHANGES.
     pub fn reply(self) -> Reply {
-        let cursor = Reply::bulk(self.cursor(self.index));
-        let entry = |Entry { index, changes }| {
-            let changes = changes.into_iter().map(Change::reply).collect();
-            Reply::Array(vec![Reply::count(index), Reply::Array(changes)])
+        let cursor = Reply::bulk(self.next_cursor());
+        let entries = self.entries.into_iter().map(Entry::reply).collect();
+        Reply::Array(vec![cursor, Reply::Array(entries)])
+    }
+
+    /// The name, cursor and data of each server-sent event. They are built on demand, because cursors can be long.
+    #[doc(hidden)]
+    pub fn events(self) -> impl Iterator<Item = (&'static str, String, Value)> + Send {
+        let bookmark = || ("bookmark", self.next_cursor(), json!({ "index": self.to.index() }));
+        let bookmark = self.entries.is_empty().then(bookmark);
+        let Self { cluster, entries, from: mut cursor, .. } = self;
+        let event = move |entry: Entry| {
+            cursor.advance(entry.slots.as_ref().map(|slots| slots.start), entry.index);
+            ("changes", format!("{cluster}-{cursor}"), entry.json())
         };
-        Reply::Array(vec![cursor, Reply::Array(self.entries.into_iter().map(entry).collect())])
+        entries.into_iter().map(event).chain(bookmark)
     }
 }
 
 impl Entry {
+    /// Assigns the entry to the slots of a shard. A flush loses its command, which would also delete the keys of the
+    /// other shards, including those written after their own flush.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn within(mut self, slots: Option<Range<u16>>) -> Self {
+        for change in self.changes.iter_mut().filter(|it| slots.is_some() && it.key.is_none()) {
+            change.request = None;
+        }
+        Self { slots, ..self }
+    }
+
     /// As it is told over HTTP.
     pub fn json(&self) -> Value {
-        json!({ "index": self.index, "changes": Vec::from_iter(self.changes.iter().map(Change::json)) })
+        let changes = Vec::from_iter(self.changes.iter().map(Change::json));
+        let mut entry = json!({ "index": self.index, "changes": changes });
+        if let Some(bounds) = self.bounds() {
+            entry["slots"] = json!(bounds);
+        }
+        entry
+    }
+
+    fn reply(self) -> Reply {
+        let slots = self.bounds().map(|bounds| Reply::Array(bounds.map(Reply::count).into()));
+        let changes = Reply::Array(self.changes.into_iter().map(Change::reply).collect());
+        Reply::Array([Reply::count(self.index), changes].into_iter().chain(slots).collect())
+    }
+
+    /// The first and the last slot.
+    fn bounds(&self) -> Option<[u16; 2]> {
+        self.slots.as_ref().map(|slots| [slots.start, slots.end - 1])
     }
 }
 

@@ -11,6 +11,7 @@
 //! * Effects are replicated state, and charged to the budget of their request: a rule changes only with the feature
 //!   level.
 
+mod cursor;
 mod feed;
 mod record;
 mod rules;
@@ -21,6 +22,8 @@ use storage::{Change, EXPIRED, Effect, ExpiredField, Kind, Txn, View};
 
 use super::export::Requests;
 use super::{Args, Result};
+#[doc(hidden)]
+pub use cursor::{Cursor, Position};
 pub use feed::{Entry, Page, Watch};
 pub use record::Recorder;
 use rules::Rule;

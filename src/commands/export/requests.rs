@@ -7,8 +7,8 @@ use resp::{PIECE_BYTES, encode_request, number};
 use storage::{Header, Kind, Millis, View};
 
 use super::for_each_key;
+use crate::Result;
 use crate::rdb::{self, Output};
-use crate::{Result, scripting};
 
 /// A request that adds elements ends at so many words, or after a piece of bytes.
 const WORDS_MAX: usize = 1000;
@@ -38,11 +38,8 @@ impl Requests for Output<'_> {
     }
 }
 
-/// Writes all data. Each key takes the place of what is there under its name.
+/// Writes all keys. Each key takes the place of what is there under its name.
 pub(super) fn write(views: &[View<'_>], output: &mut Output<'_>) -> Result<()> {
-    for source in scripting::library_sources(&views[0])? {
-        output.add(&[b"FUNCTION", b"LOAD", b"REPLACE", &source]);
-    }
     let select =
         |db: u32, output: &mut Output<'_>| output.add(&[b"SELECT", db.to_string().as_bytes()]);
     for_each_key(views, output, select, |view, key, header, output| match header.kind {

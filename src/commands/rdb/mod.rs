@@ -35,6 +35,7 @@ mod ziplist;
 mod zipmap;
 
 pub use convert::{needs_conversion, portable};
+pub(super) use crc64::update as update_checksum;
 use input::{Input, array, byte, take};
 pub use libraries::{dump_libraries, restore_libraries};
 pub(super) use output::Output;
@@ -42,7 +43,7 @@ pub use output::Sink;
 pub use part::{ELEMENT_WEIGHT, Key, PART_WEIGHT, Part, Record, document_payload};
 pub use reader::{is_rdb, read_file};
 pub use save::Target;
-pub(super) use save::{save, stream_payload};
+pub(super) use save::{stream_payload, trailer, write_keys, write_preamble};
 use stream::{StreamValue, Version};
 pub(super) use value::payload;
 

@@ -15,9 +15,9 @@ use storage::{Header, Kind, View};
 
 use super::output::{VERSION, VERSION_WITH_FIELD_DEADLINES, VERSION_WITH_STREAMS};
 use super::value::Source;
-use super::{HASH_2, HASH_METADATA, LIBRARY, Output, STRING, Sink, VERSION_MAX};
-use crate::export::{count, for_each_key};
-use crate::{Result, databases, scripting};
+use super::{HASH_2, HASH_METADATA, LIBRARY, Output, STRING, Sink, VERSION_MAX, crc64};
+use crate::Result;
+use crate::export::{Preamble, count, for_each_key};
 
 const FACT: u8 = 250;
 const SIZES: u8 = 251;
@@ -35,37 +35,43 @@ pub enum Target {
     Valkey,
 }
 
-/// Writes the file of some states, as [`Format::write`](crate::export::Format::write) takes them.
-pub fn save(views: &[View<'_>], index: Option<u64>, target: Target, sink: Sink<'_>) -> Result<()> {
-    let libraries = scripting::library_sources(&views[0])?;
-    Output::stream_with_checksum(sink, |output| {
-        output.raw(magic(views, !libraries.is_empty(), target).as_bytes());
-        let (time, index) = ((views[0].now() / 1000).to_string(), index.map(|it| it.to_string()));
-        let index = index.as_deref().map(|index| ["talus-log-index", index]);
-        for fact in [["redis-ver", REDIS_VERSION], ["ctime", &time]].into_iter().chain(index) {
-            output.raw(&[FACT]);
-            fact.iter().for_each(|word| output.string(word.as_bytes()));
-        }
-        for source in &libraries {
-            output.raw(&[LIBRARY]);
-            output.string(source);
-        }
-        let begin = |db, output: &mut Output<'_>| begin_database(views, db, output);
-        for_each_key(views, output, begin, |view, key, header, output| {
-            write_key(view, key, header, target, output)
-        })?;
-        output.raw(&[END]);
-        Ok(())
+/// Writes everything before the first database.
+pub fn write_preamble(
+    preamble: &Preamble,
+    field: Option<[&str; 2]>,
+    target: Target,
+    output: &mut Output<'_>,
+) {
+    output.raw(magic(preamble, target).as_bytes());
+    let time = (preamble.time / 1000).to_string();
+    for fact in [["redis-ver", REDIS_VERSION], ["ctime", &time]].into_iter().chain(field) {
+        output.raw(&[FACT]);
+        fact.iter().for_each(|word| output.string(word.as_bytes()));
+    }
+    for source in &preamble.libraries {
+        output.raw(&[LIBRARY]);
+        output.string(source);
+    }
+}
+
+/// Writes the databases of some shards. A file may select a database more than once.
+pub fn write_keys(views: &[View<'_>], target: Target, output: &mut Output<'_>) -> Result<()> {
+    let begin = |db, output: &mut Output<'_>| begin_database(views, db, output);
+    for_each_key(views, output, begin, |view, key, header, output| {
+        write_key(view, key, header, target, output)
     })
 }
 
-fn magic(views: &[View<'_>], has_libraries: bool, target: Target) -> String {
-    let used = databases::in_use(views);
-    let has = |of: fn(&View<'_>) -> u64| used.iter().any(|db| count(views, *db, of) > 0);
-    let version = match (has(|view| view.field_deadline_count()), target) {
+/// The end of a file whose other bytes have this checksum.
+pub fn trailer(checksum: u64) -> Vec<u8> {
+    [END].into_iter().chain(crc64::update(checksum, &[END]).to_le_bytes()).collect()
+}
+
+fn magic(preamble: &Preamble, target: Target) -> String {
+    let version = match (preamble.has_field_ttls, target) {
         (true, Target::Valkey) => return format!("VALKEY{VERSION_MAX:03}"),
         (true, Target::Redis) => VERSION_WITH_FIELD_DEADLINES,
-        _ if has_libraries || has(|view| view.count_of(Kind::Stream)) => VERSION_WITH_STREAMS,
+        _ if preamble.has_streams || !preamble.libraries.is_empty() => VERSION_WITH_STREAMS,
         _ => VERSION,
     };
     format!("REDIS{version:04}")

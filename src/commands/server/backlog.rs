@@ -57,7 +57,7 @@ pub(super) const BACKLOG: Command = Command::write::<Limit>("talus|backlog", exa
     .docs(
         "7.2.0",
         "O(1)",
-        "Sets the change backlog size in bytes; 0 disables it.",
+        "Sets the change backlog size of each shard in bytes; 0 disables it.",
         "bytes:integer",
     );
 

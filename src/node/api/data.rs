@@ -29,7 +29,7 @@ pub(crate) async fn changes(
     let client = client_of(server, &reader, &["TALUS", "CHANGES"]).await?;
     talus_server::poll_changes(server, client.as_ref(), watch).await.map_err(|error| match error {
         FeedError::NotKept(why) => Refusal::new(Code::NotKept, why)
-            .help("export the data, then request the changes after the export's log index"),
+            .help("export the data, then request the changes after the export's cursor"),
         FeedError::Refused(error) => refusal(error),
     })
 }

@@ -1,6 +1,4 @@
-//! All data at one log index, from a snapshot: for `talus export`, and as the RDB file of SAVE and BGSAVE.
-//!
-//! With shards only `talus export` is served, from a snapshot of each, by a node that has them all.
+//! Exports of all data, from one snapshot of each shard: for `talus export`, `redis-cli --rdb`, SAVE and BGSAVE.
 //!
 //! Invariants
 //! * An export has each slot once.
@@ -8,7 +6,10 @@
 //! * One that is not whole does not look so: its stream ends with an error, its file never gets its name.
 
 pub(crate) mod feed;
+mod parts;
+pub(crate) mod records;
 pub(crate) mod redis_replicas;
+pub(crate) mod remote;
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -16,27 +17,32 @@ use std::ops::ControlFlow;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt};
 use resp::ReplyError;
-use storage::{SLOTS, View};
-use tokio::sync::{mpsc, oneshot};
-use tokio_stream::wrappers::ReceiverStream;
+use storage::View;
 
-use super::{Replica, Server, Shards};
+use super::Server;
 use crate::read::consistency::applied_index;
-use crate::read::long_reads::{Outlet, PIECES_WAITING_MAX, on_snapshot, on_snapshots};
-use crate::read::{barrier, refusal};
+use crate::read::long_reads::on_snapshot;
+use crate::read::refusal;
 use crate::resources::long::Turn;
 use crate::session::Gatekeeper;
+use parts::Pieces;
 use talus_base::config::Consistency;
-use talus_commands::export::{Format, Sink, Target};
+use talus_commands::export::{Format, INDEX_FIELD, Sink, Target, Trailer};
+
+/// The pause before another attempt to read a shard that is splitting, moving or electing a leader.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// An export that has begun.
 pub struct Export {
     /// Of which log index it is; of none with shards.
     pub index: Option<u64>,
+    /// The cursor from which the change feed continues it.
+    pub cursor: String,
     /// Its bytes.
     pub pieces: BoxStream<'static, io::Result<Bytes>>,
 }
@@ -44,52 +50,60 @@ pub struct Export {
 /// Begins an export that has every write which was acknowledged before.
 ///
 /// # Errors
-/// When there is no leader with a quorum, or a shard has no replica here.
+/// When a shard has no leader with a quorum.
 pub async fn export(server: &Arc<Server>, format: Format) -> Result<Export, ReplyError> {
-    let server = Arc::clone(server);
-    let replicas = latest_replicas(&server.shards.load_full()).await?;
-    let ((begin, begun), (pieces, made)) = (oneshot::channel(), mpsc::channel(PIECES_WAITING_MAX));
-    let give = move |views: &mut [View<'_>], turn: &mut Turn| {
-        let follows = |end, view: &View<'_>| (view.slots().start == end).then(|| view.slots().end);
-        if views.iter().try_fold(0, follows) != Some(SLOTS) {
-            return Err(ReplyError::ClusterDown(
-                "a shard was split during the export; retry".into(),
-            ));
-        }
-        let index = (views.len() == 1).then(|| applied_index(views[0].applied()));
-        // If nobody listens, nobody takes the first piece either.
-        let _ = begin.send(index);
-        let mut outlet = Outlet::new(pieces, turn);
-        format.write(views, index, &mut |piece| outlet.send(piece)).map_err(refusal)
+    let shards = server.shards.load_full();
+    let (snapshots, position) = parts::open_all(server, &shards, format).await?;
+    let index = position.index();
+    let cursor = format!("{}-{position}", shards.system.consensus.cluster());
+    let (name, value) = match index {
+        Some(index) => (INDEX_FIELD, index.to_string()),
+        None => ("talus-cursor", cursor.clone()),
     };
-    let task = tokio::spawn(async move {
-        let replicas = Vec::from_iter(replicas.iter().map(Arc::as_ref));
-        on_snapshots(&server, &replicas, Consistency::Linearizable, "export", give).await
-    });
-    let interrupted = || ReplyError::Raw("ERR the export was interrupted".into());
-    let ended = async move { task.await.unwrap_or_else(|_| Err(interrupted())) };
-    let Ok(index) = begun.await else { return Err(ended.await.err().unwrap_or_else(interrupted)) };
-    let failure =
-        stream::once(ended).filter_map(|ended| async { ended.err().map(io::Error::other) });
-    let pieces = ReceiverStream::new(made).map(|piece| Ok(piece.freeze())).chain(failure.map(Err));
-    Ok(Export { index, pieces: pieces.boxed() })
+    let mut head = Vec::new();
+    let mut keep = |piece: &[u8]| {
+        head.push(Bytes::copy_from_slice(piece));
+        ControlFlow::Continue(())
+    };
+    snapshots.preamble.write(format, Some([name, value.as_str()]), &mut keep).map_err(refusal)?;
+    Ok(Export { index, cursor, pieces: assemble(format, head, snapshots.keys) })
 }
 
-/// Those of all shards, each behind a barrier.
-async fn latest_replicas(shards: &Shards) -> Result<Vec<Arc<Replica>>, ReplyError> {
-    barrier(&shards.system).await?;
-    let mut replicas = vec![Arc::clone(&shards.system)];
-    while let Some(next @ ..SLOTS) = replicas.last().map(|it| it.current.load().slots().end) {
-        shards.learn(next);
-        replicas.push(shards.latest_here(next).await?);
-    }
-    Ok(replicas)
+/// Concatenates the parts. The first error ends the stream, without a trailer.
+fn assemble(format: Format, head: Vec<Bytes>, keys: Vec<Pieces>) -> Pieces {
+    let body: Pieces = stream::iter(head).map(Ok).chain(stream::iter(keys).flatten()).boxed();
+    stream::try_unfold(Some(Assembly { body, trailer: Trailer::new(format) }), next_piece).boxed()
+}
+
+struct Assembly {
+    body: Pieces,
+    trailer: Trailer,
+}
+
+async fn next_piece(state: Option<Assembly>) -> io::Result<Option<(Bytes, Option<Assembly>)>> {
+    let Some(mut state) = state else { return Ok(None) };
+    let Some(piece) = state.body.next().await else {
+        return Ok(state.trailer.finish().map(|last| (Bytes::from(last), None)));
+    };
+    let piece = piece.inspect_err(|error| tracing::warn!("an export failed: {error}"))?;
+    state.trailer.update(&piece);
+    Ok(Some((piece, Some(state))))
+}
+
+fn unavailable(first: u16, why: &str) -> ReplyError {
+    ReplyError::ClusterDown(format!("shard {first} is unavailable: {why}"))
+}
+
+fn status(error: ReplyError) -> tonic::Status {
+    tonic::Status::unavailable(error.to_string())
 }
 
 /// Writes the state of a snapshot.
 pub(super) fn write(view: &View<'_>, format: Format, sink: Sink<'_>) -> Result<(), ReplyError> {
     if view.is_split() {
-        return Err(talus_commands::needs_one_shard("an export other than by `talus export`"));
+        return Err(talus_commands::needs_one_shard(
+            "an export other than by `talus export` or `redis-cli --rdb`",
+        ));
     }
     format
         .write(std::slice::from_ref(view), Some(applied_index(view.applied())), sink)

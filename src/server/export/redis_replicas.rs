@@ -6,20 +6,22 @@
 //! Invariants
 //! * One id names one stream. It is another one after the backlog was off, and in a cluster that was made from this one.
 //! * Nothing is held for a replica but a page: one that falls out of the backlog is disconnected.
-//! * A node without a quorum disconnects its replicas, so that they know.
+//! * A node without a quorum disconnects its replicas, so that they know. So does the first split.
 
 use std::io;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use futures::StreamExt;
 use resp::{Reply, ReplyError, number};
 use storage::{After, Backlog, Store, View};
+use tokio::sync::mpsc;
 
-use super::feed::{PAGE_BYTES, read_backlog};
+use super::records::{PAGE_BYTES, read_backlog};
 use crate::clients::RedisReplica;
 use crate::connection::Connection;
-use crate::read::long_reads::{self, Outlet};
+use crate::read::long_reads::{self, Outlet, PIECES_WAITING_MAX};
 use crate::read::{barrier, refusal};
 use crate::session::Plan;
 use crate::{Client, Replica, export, now};
@@ -78,12 +80,16 @@ impl Connection {
     /// # Errors
     /// When the connection broke, or the replica cannot follow any more.
     pub(crate) async fn feed_replica(&mut self, from: &SyncFrom) -> io::Result<()> {
+        self.client.redis_replica.lock().heard = Some(now());
+        let asked = *self.client.redis_replica.lock();
+        if *from == SyncFrom::Start && asked.wants_rdb_only && asked.takes_end_mark {
+            return self.send_export(Format::Rdb(asked.target)).await;
+        }
         if let Err(error) = self.server.check_unsplit("a Redis replica") {
             self.reply(&Reply::Error(error));
             return Ok(());
         }
-        self.client.redis_replica.lock().heard = Some(now());
-        let (asked, replica) = (*self.client.redis_replica.lock(), self.server.replica.load_full());
+        let replica = self.server.replica.load_full();
         let position = match self.resync(&replica, from, asked).await? {
             Ok(Some(position)) if !asked.wants_rdb_only => position,
             Ok(_) => return Ok(()),
@@ -98,6 +104,29 @@ impl Connection {
         ended.inspect_err(|why| tracing::warn!(%address, "a Redis replica disconnected: {why}"))
     }
 
+    /// Serves `redis-cli --rdb`. A failed export closes the connection before the end mark, which the client reports.
+    async fn send_export(&mut self, format: Format) -> io::Result<()> {
+        let started = export::export(&self.server, format).await;
+        let mut pieces = match started {
+            Ok(started) => started.pieces,
+            Err(error) => {
+                self.reply(&Reply::Error(try_again(&error)));
+                return Ok(());
+            }
+        };
+        self.server.telemetry.counters.sync_full.increment();
+        let (mark, (sender, receiver)) = (end_mark(), mpsc::channel(PIECES_WAITING_MAX));
+        let copy = async move {
+            let head = BytesMut::from(format!("$EOF:{mark}\r\n").as_bytes());
+            sender.send(head).await.map_err(io::Error::other)?;
+            while let Some(piece) = pieces.next().await {
+                sender.send(BytesMut::from(piece?)).await.map_err(io::Error::other)?;
+            }
+            sender.send(BytesMut::from(mark.as_bytes())).await.map_err(io::Error::other)
+        };
+        tokio::try_join!(copy, self.wire.relay(receiver)).map(drop)
+    }
+
     /// Brings the replica to a position in the backlog, if there is one.
     async fn resync(
         &mut self,
@@ -107,7 +136,7 @@ impl Connection {
     ) -> io::Result<Result<Option<Position>, ReplyError>> {
         let (cluster, telemetry) =
             (replica.consensus.cluster().to_string(), self.server.telemetry.clone());
-        let backlog = read_backlog(replica, Store::backlog).await;
+        let backlog = read_backlog(replica, Store::backlog).await.map_err(io::Error::other)?;
         if let SyncFrom::Offset { id, offset: Some(offset) } = from {
             let has_rest =
                 |it: &&Backlog| *id == stream_id(&cluster, it) && it.keeps(After::Offset(*offset));
@@ -182,7 +211,7 @@ impl Connection {
         loop {
             applied.mark_unchanged();
             let page = read_backlog(replica, move |store| read_page(store, position)).await;
-            let page = page.ok_or_else(|| {
+            let page = page.map_err(io::Error::other)?.ok_or_else(|| {
                 io::Error::other(
                     "the backlog does not contain the changes that the replica needs; see TALUS \
                      BACKLOG",
@@ -228,6 +257,7 @@ impl Connection {
         let allowed =
             self.server.recheck(&self.client, &[name.into()]).and_then(|_| replica.serves());
         allowed.map_err(io::Error::other)?;
+        self.server.check_unsplit("a Redis replica").map_err(io::Error::other)?;
         if !std::ptr::eq(replica, &**self.server.replica.load()) {
             return Err(io::Error::other("this node has switched to another cluster"));
         }
@@ -292,8 +322,7 @@ fn send_data(
         );
     }
     let format = Format::Rdb(asked.target);
-    let mark: String =
-        rand::random::<[u8; 20]>().iter().map(|byte| format!("{byte:02x}")).collect();
+    let mark = end_mark();
     let head = if asked.takes_end_mark {
         format!("$EOF:{mark}\r\n")
     } else {
@@ -305,6 +334,11 @@ fn send_data(
         let _ = outlet.send(mark.as_bytes());
     }
     Ok(backlog.map(|backlog| Position { since: backlog.since, offset: backlog.offsets.end }))
+}
+
+/// The 40 characters that delimit a file of unknown length.
+fn end_mark() -> String {
+    rand::random::<[u8; 20]>().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// The length of the data, for which no file has to find room: it is written to nowhere, while the replica is kept
