@@ -11,7 +11,7 @@
 //! * A start is in the file before anything of it is accepted.
 //! * A process that learns of a later start of its own node is silent from then on, for good.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -67,6 +67,8 @@ struct Inner {
     own: AtomicU64,
     path: PathBuf,
     heard: RwLock<BTreeMap<NodeId, Heard>>,
+    /// Nodes that a recovery has excluded. No process speaks for them.
+    expelled: RwLock<BTreeSet<NodeId>>,
     /// Members of which somebody was refused, and that somebody's start.
     doubles: Mutex<BTreeMap<NodeId, u64>>,
     /// Held while the file is written.
@@ -106,10 +108,21 @@ impl Speakers {
             starts,
             path: path.into(),
             heard: RwLock::new(heard.collect()),
+            expelled: RwLock::default(),
             doubles: Mutex::default(),
             writing: Mutex::default(),
             objection: watch::Sender::new(None),
         })))
+    }
+
+    /// Stops all exchange of messages with these nodes. The caller persists the list.
+    #[doc(hidden)]
+    pub fn expel(&self, nodes: &BTreeSet<NodeId>) {
+        self.0.expelled.write().extend(nodes);
+    }
+
+    pub(crate) fn is_expelled(&self, member: NodeId) -> bool {
+        self.0.expelled.read().contains(&node_of(member))
     }
 
     /// The starts of this node.
@@ -130,7 +143,7 @@ impl Speakers {
     /// The start to which a message to a member is to be addressed; none before it was greeted.
     pub(crate) fn greeted(&self, member: NodeId) -> Option<u64> {
         let heard = self.0.heard.read().get(&node_of(member)).copied();
-        heard.filter(|heard| heard.is_greeted).map(|heard| heard.start)
+        heard.filter(|heard| heard.is_greeted && !self.is_expelled(member)).map(|heard| heard.start)
     }
 
     /// A member has to be greeted again: somebody else may be there now.
@@ -174,6 +187,9 @@ impl Speakers {
         may: impl Fn(u64) -> bool + Send + 'static,
     ) -> io::Result<Verdict> {
         let member = node_of(member);
+        if self.is_expelled(member) {
+            return Err(io::Error::other(format!("a recovery has expelled node {member}")));
+        }
         if self.0.greet_again(member, start) {
             return Ok(Verdict::Accepted);
         }

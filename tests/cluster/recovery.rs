@@ -2,8 +2,10 @@
 
 use resp::Reply;
 
-use super::shards::{await_steady, replicas_in, with_a_bystander};
+use super::shards::{await_steady, await_votes, replicas_in};
 use crate::processes::{Cluster, Node};
+
+const LEVEL_4: &str = "--set=node.feature_level_max=4";
 
 fn is_given_up(node: &Node) -> bool {
     matches!(node.ask(&["GET", "k"]), Reply::Error(it) if it.to_string().contains("recovered without it"))
@@ -20,7 +22,12 @@ fn a_survivor_goes_on_and_the_lost_do_not_come_back_as_a_second_cluster() {
 
     let (survivor, lost) = (&cluster.nodes[0], cluster.nodes[1].address());
     let old = survivor.get("/v1/cluster")["cluster"].take();
-    survivor.expect(&["recover"], 3, &["even if it was acknowledged", &lost, "--unsafe"]);
+    survivor.expect(&["recover", "--unsafe", "--discard", "0"], 3, &["need a sharded cluster"]);
+    survivor.expect(
+        &["recover"],
+        3,
+        &["preview: ", "even if it was acknowledged", &lost, "--unsafe"],
+    );
     assert_eq!(survivor.get("/v1/cluster")["cluster"], old);
     survivor.expect(&["recover", "--unsafe"], 0, &["has given up", &lost]);
     cluster.await_health();
@@ -45,8 +52,8 @@ fn a_survivor_goes_on_and_the_lost_do_not_come_back_as_a_second_cluster() {
 }
 
 #[test]
-fn a_survivor_goes_on_with_all_shards() {
-    let mut cluster = Cluster::start(3);
+fn below_level_5_a_survivor_goes_on_with_all_shards() {
+    let mut cluster = Cluster::start_with(3, &[LEVEL_4]);
     cluster.nodes[0].expect(&["split", "--shards", "2"], 0, &[]);
     assert_eq!(cluster.nodes[1].say("MSET a 1 b 2"), "OK");
     assert_eq!(cluster.nodes[2].say("MGET a b"), "1 2");
@@ -68,8 +75,13 @@ fn a_survivor_goes_on_with_all_shards() {
 }
 
 #[test]
-fn a_survivor_that_lacks_a_shard_does_not_go_on() {
-    let mut cluster = with_a_bystander();
+fn below_level_5_a_survivor_that_lacks_a_shard_does_not_go_on() {
+    let args = [LEVEL_4, "--shards=2", "--set=shards.voters=1"];
+    let mut cluster = Cluster::start_with(1, &args);
+    await_steady(&cluster, 2);
+    cluster.join(&args);
+    await_votes(&cluster);
+    assert_eq!(cluster.nodes[1].say("SET a 1"), "OK");
     cluster.nodes[0].kill();
     cluster.nodes[1].expect(&["recover", "--unsafe"], 3, &["no replica of the shard from slot 0"]);
 }

@@ -1,38 +1,66 @@
-//! Going on when a majority of the voters is lost for good.
+//! Recovery from the permanent loss of a quorum.
 //!
-//! One survivor founds a new cluster with what it has applied. That has another id, so no message of the
-//! old one reaches it, and no old member counts in it. But the lost voters may come back after all, and be
-//! a quorum among themselves. So every node asks the members that it misses how they are, from its start
-//! on; who hears that its cluster was given up takes part no more, and tells the same to whoever asks it.
-//!
-//! With shards that survivor needs a replica of each: nothing is fetched from others.
-//!
-//! What no node can prevent: old voters that reach each other, and nobody who knows, serve the old data.
+//! A sharded cluster rebuilds only the affected shards, in place (`sharded`). Without shards, or below the feature level
+//! that this needs, one survivor bootstraps a new cluster from the writes that it has applied. The new cluster has another
+//! ID, so it rejects the old members. In both cases, `fence` stops old members that return.
+
+mod fence;
+mod inventory;
+mod plan;
+mod report;
+mod sharded;
+mod steps;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{join_all, try_join_all};
-use raft::{NodeId, ShardId, Status};
+use futures::future::try_join_all;
+use raft::{ShardId, Status};
 use storage::SLOTS;
 
-use crate::api::backend::{ask_member, facts, stay};
+use crate::api::backend::{facts, stay};
 use crate::api::orders;
-use crate::maintenance::events;
+pub(crate) use fence::{check_before_serving, watch};
+pub(crate) use steps::RecoveryStep;
+use talus_admin::routes::Recovery;
 use talus_admin::{ClusterFacts, Code, Done, Refusal};
+use talus_commands::COMPATIBILITY_LEVEL;
 use talus_server::shards::Route;
-use talus_server::{Barred, Replica, Request, Server, Shards};
+use talus_server::{Replica, Request, Server, Shards};
 
-/// Between two rounds of asking.
-const PERIOD: Duration = Duration::from_secs(1);
+const CONFIRM: &str = "restart the missing voters if possible; otherwise make sure that they stay down, \
+    and repeat this command with --unsafe";
+const REMOVE_INSTEAD: &str = "use `talus cluster remove` to remove permanently lost members";
+const FENCING: &str =
+    "the guarantees of locks: a lost lock can be acquired twice, and fencing tokens may repeat";
+
 /// How long a node that has just started may take to apply again what it knows to be committed.
 const REPLAY_MAX: Duration = Duration::from_secs(30);
 
+/// Performs a confirmed recovery. Otherwise the error describes what would be lost.
+pub(crate) async fn recover(server: &Arc<Server>, request: Recovery) -> Result<Done, Refusal> {
+    let system = server.replica.load_full();
+    stay(&system)?;
+    await_replay(Arc::clone(&system)).await?;
+    if server.is_split() && system.level() >= COMPATIBILITY_LEVEL {
+        return sharded::recover(server, request).await;
+    }
+    if !request.from_backup.is_empty() || !request.discard.is_empty() {
+        let text = format!(
+            "--from-backup and --discard need a sharded cluster at feature level {COMPATIBILITY_LEVEL}"
+        );
+        return Err(Refusal::new(Code::BadRequest, text)
+            .help("omit the option, or restore the whole cluster with `talus backup restore`"));
+    }
+    recover_as_new_cluster(server, request.is_confirmed).await
+}
+
 /// Recovers the cluster from this node if that is `confirmed`. Either way it says what is given up.
-pub(crate) async fn recover(server: &Arc<Server>, confirmed: bool) -> Result<Done, Refusal> {
+async fn recover_as_new_cluster(server: &Arc<Server>, confirmed: bool) -> Result<Done, Refusal> {
     let shards = server.shards.load_full();
     let replica = &shards.system;
-    stay(replica)?;
     try_join_all(shards.replicas().into_iter().map(await_replay)).await?;
     let (facts, status) = (facts(server).await, replica.consensus.status());
     check(&facts, &status, server.is_split())?;
@@ -40,9 +68,7 @@ pub(crate) async fn recover(server: &Arc<Server>, confirmed: bool) -> Result<Don
     let (node, losses) = (status.node, losses(&facts, &status, &writes));
     if !confirmed {
         let text = format!("node {node} would go on as a new cluster, and give up{losses}");
-        let help = "restart the missing voters if possible; otherwise make sure that they stay down, and \
-             repeat this command with --unsafe";
-        return Err(Refusal::new(Code::WouldBreak, text).help(help));
+        return Err(Refusal::new(Code::WouldBreak, text).help(CONFIRM));
     }
     let lost = replica.identity.cluster();
     server.control.ask(|answer| Request::Recover(lost, answer)).await.map_err(orders::not_done)?;
@@ -66,7 +92,7 @@ fn check(facts: &ClusterFacts, status: &Status, is_split: bool) -> Result<(), Re
     let quorum = facts.quorum(|member| member.state.takes_part());
     if quorum.holds() {
         let text = format!("recovery is not needed: {quorum}");
-        return refuse(text, "use `talus cluster remove` to remove permanently lost members");
+        return refuse(text, REMOVE_INSTEAD);
     }
     if status.applied == 0 {
         return refuse("this node has no data yet".into(), "run the recovery on another node");
@@ -131,32 +157,8 @@ fn losses(facts: &ClusterFacts, status: &Status, writes: &str) -> String {
         "\n - {writes}\
          \n - {}: each can come back only with --join and an empty --data-dir\
          \n - split-brain protection: lost voters that restart and can reach each other but not \
-         this node will serve the old data",
+         this node will serve the old data\
+         \n - {FENCING}",
         others.join(", ")
     )
-}
-
-/// Looks out, for as long as the node runs, for word that its cluster was given up.
-pub(crate) async fn watch(server: Arc<Server>) {
-    loop {
-        let replica = server.replica.load_full();
-        let cluster = replica.identity.cluster().to_string();
-        if Barred::by_marks(&replica.marked()).is_none() && is_given_up(&replica, &cluster).await {
-            // It fails only at a node that is stopping, and the mark is made before.
-            let _ = orders::take_out(&server, &replica, |marks| marks.given_up.push(cluster)).await;
-        }
-        drop(replica);
-        tokio::time::sleep(PERIOD).await;
-    }
-}
-
-async fn is_given_up(replica: &Replica, cluster: &String) -> bool {
-    let (consensus, status) = (&replica.consensus, replica.consensus.status());
-    let missed: Vec<NodeId> = match consensus.contact() {
-        Ok(()) => events::unheard(consensus, &status).collect(),
-        Err(_) => status.members.keys().copied().filter(|id| *id != status.node).collect(),
-    };
-    let reports =
-        join_all(missed.iter().map(|id| ask_member(replica, *id, &status.members[id]))).await;
-    reports.iter().flatten().any(|report| report.marks.given_up.contains(cluster))
 }

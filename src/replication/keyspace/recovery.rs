@@ -1,0 +1,108 @@
+//! The state with which a shard continues after it has lost its quorum.
+//!
+//! Unlike a [new cluster](super::founding), it keeps the shard map and the sessions of the nodes, which are still running.
+
+use std::io;
+use std::ops::Range;
+
+use bytes::Bytes;
+use storage::{Store, Txn};
+
+use super::shard::{self, Common};
+use super::{fault, sessions, uploads};
+
+/// Turns a private copy of a store into the data shard for `slots`. Later replicas get generations above `generation`.
+///
+/// # Errors
+/// The store lacks some of the slots, or an I/O operation fails.
+pub fn prepare_data(
+    copy: &Store,
+    slots: Range<u16>,
+    common: &Common,
+    generation: u16,
+    record: Bytes,
+) -> io::Result<()> {
+    let held = copy.slots();
+    if held.start > slots.start || held.end < slots.end {
+        return Err(io::Error::other("the source replica split during the recovery"));
+    }
+    let is_same_shard = copy.is_split() && held.start == slots.start;
+    let needs_narrowing = !copy.is_split() || held != slots;
+    let mut txn = settled(copy)?;
+    if needs_narrowing {
+        txn.narrow(slots);
+        copy.commit(txn, record.clone()).map_err(fault)?;
+        txn = settled(copy)?;
+    }
+    if !is_same_shard {
+        // Nodes number their batches separately for each shard.
+        sessions::forget_all(&mut txn)?;
+        uploads::discard_all(&mut txn)?;
+    }
+    shard::replace_common(&mut txn, common)?;
+    shard::skip_generations(&mut txn, generation).map_err(fault)?;
+    txn.set_feed_epoch(rand::random());
+    copy.commit(txn, record).map(drop).map_err(fault)
+}
+
+/// Prepares a private copy of the system shard. `common` is a [`Common::request`] that is newer than the copy.
+///
+/// # Errors
+/// An I/O operation fails, or `common` is malformed.
+pub fn prepare_system(copy: &Store, common: Option<&[Bytes]>, record: Bytes) -> io::Result<()> {
+    let mut txn = settled(copy)?;
+    if let Some(request) = common {
+        shard::restore_common(&mut txn, request)?;
+    }
+    copy.commit(txn, record).map(drop).map_err(fault)
+}
+
+/// Begins a transaction that finalizes the last split, if that is still necessary.
+fn settled(store: &Store) -> io::Result<Txn<'_>> {
+    let _unthrottled = store.hurry();
+    let counts = store.count_foreign().map_err(fault)?;
+    let mut txn = store.begin();
+    txn.settle(&counts).map_err(fault)?;
+    Ok(txn)
+}
+
+#[cfg(test)]
+mod tests {
+    use resp::Reply;
+    use storage::{Limit, Options, Shared};
+
+    use super::*;
+
+    fn open(dir: &tempfile::TempDir) -> std::sync::Arc<Store> {
+        let options = Options { background: false, ..Options::default() };
+        let store = Store::open(dir.path(), &options, &Shared::new(8 << 20)).unwrap();
+        let mut txn = store.begin();
+        txn.set_level(talus_commands::COMPATIBILITY_LEVEL);
+        talus_commands::run(&mut txn, &["MSET", "a", "1", "b", "2"].map(Bytes::from)).unwrap();
+        store.commit(txn, raft::detached_record(1)).unwrap();
+        store
+    }
+
+    #[test]
+    fn a_wider_store_is_narrowed_and_reuses_no_generation() {
+        let (dir, record) = (tempfile::tempdir().unwrap(), raft::detached_record(9));
+        let store = open(&dir);
+        let common = Common::of(&store.view(0, 0), 1).unwrap();
+        prepare_data(&store, 0..8192, &common, 7, record.clone()).unwrap();
+        assert_eq!((store.slots(), store.is_settled(), store.stats().keys()), (0..8192, true, 1));
+        let next = shard::apply(&mut store.begin(), &shard::generation()[1..]).unwrap();
+        assert_eq!(next, Reply::Integer(8));
+        assert!(prepare_data(&store, 0..8193, &common, 7, record).is_err());
+    }
+
+    #[test]
+    fn the_system_shard_takes_back_what_only_a_data_shard_still_has() {
+        let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let ([system, data], limit) = (dirs.each_ref().map(open), Limit::ALL[0]);
+        let mut txn = data.begin();
+        txn.set_limit(limit, 77);
+        let newer = Common::of(&txn.view(), 5).unwrap();
+        prepare_system(&system, Some(&newer.request[..]), raft::detached_record(9)).unwrap();
+        assert_eq!(system.view(0, 0).limits().get(limit), 77);
+    }
+}
