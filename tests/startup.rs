@@ -59,6 +59,24 @@ fn is_empty(dir: &Path) -> bool {
 }
 
 #[test]
+fn a_wrong_join_address_is_named() {
+    let (cluster, own) = (Cluster::start(1), free_port());
+    let member = cluster.nodes[0].port;
+    for (port, why) in [
+        (member + HTTP_ABOVE, "is an HTTP port"),
+        (member + RPC_ABOVE, "is a Raft port"),
+        (own, "is this node's own address"),
+    ] {
+        let ((_dir, data), join) = (nowhere(), format!("127.0.0.1:{port}"));
+        let output =
+            serve(&["--port", &own.to_string(), "--data-dir", &data, "--join", &join], &[]);
+        let text = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(1), "{text}");
+        assert!(text.contains(&format!("cannot join: {join} {why}")), "{text}");
+    }
+}
+
+#[test]
 fn a_taken_port_is_named() {
     for above in [0, RPC_ABOVE, HTTP_ABOVE] {
         let (dir, data) = nowhere();

@@ -115,7 +115,7 @@ fn info() -> node::NodeInfo {
         rpc: address(16379),
         http: address(6380),
         replica: true,
-        reserved: false,
+        ..Default::default()
     }
 }
 
@@ -336,6 +336,27 @@ fn shards() {
     let (emptied, publications) = (vec![9], vec![node::Publication::default()]);
     let changed = node::Changed { changes, emptied, publications, attempts, reads, index: 0 };
     check("node.Changed", changed);
+}
+
+#[test]
+fn exports_and_backlogs() {
+    let state = node::ShardState { first: 1, end: 2, index: 3, epoch: 4 };
+    check("node.ShardState", state);
+    let (shards, format, target) = (vec![1, 8193], "rdb".into(), "redis".into());
+    check(
+        "node.ExportRequest",
+        node::ExportRequest { route: Some(route()), shards, format, target },
+    );
+    let (shards, data) = (vec![state], text("keys"));
+    let reply =
+        node::ExportReply { shards, has_streams: true, has_field_ttls: true, data, is_last: true };
+    check("node.ExportReply", reply);
+    check("node.BacklogRequest", node::BacklogRequest { route: Some(route()), after: Some(0) });
+    check("node.BacklogPiece", node::BacklogPiece { data: text("page") });
+    let record = node::BacklogRecord { index: 1, stream: text("stream"), notes: text("notes") };
+    check("node.BacklogRecord", record.clone());
+    let (records, not_kept, state) = (vec![record], "why".into(), Some(state));
+    check("node.BacklogPage", node::BacklogPage { records, reached: 2, not_kept, users: 3, state });
 }
 
 #[test]

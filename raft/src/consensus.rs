@@ -230,8 +230,8 @@ impl<S: StateMachine> Consensus<S> {
             tasks: tasks.clone(),
             progress: (sender.probes.progress.clone(), shard),
         };
-        let fault = Arc::clone(&on_fault);
-        let (worker, ended) = Worker::start(applier, options.apply_chunks_max, fault);
+        let fault = applier.machine.fault_handler(Arc::clone(&on_fault));
+        let (worker, ended) = Worker::start(applier, options.apply_chunks_max, Arc::clone(&fault));
         let local = Arc::new(LocalReads::new(node));
         let growth = Arc::new(Growth::new(options.log_bytes_kept));
         let observed = Observed {
@@ -270,12 +270,12 @@ impl<S: StateMachine> Consensus<S> {
             opened: Instant::now(),
             heard_ms: AtomicU64::new(0),
             on_stage,
-            on_fault: Arc::clone(&on_fault),
+            on_fault,
             rest,
             log: flushed,
             tasks,
         });
-        keeper::start(&inner, on_fault);
+        keeper::start(&inner, fault);
         Ok(Self(inner))
     }
 

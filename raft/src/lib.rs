@@ -43,6 +43,7 @@ mod progress;
 mod read;
 mod recency;
 mod record;
+mod recovery;
 mod rest;
 mod resume;
 mod runtime;
@@ -73,6 +74,8 @@ pub use progress::{Deadline, Progress, Wait};
 pub use read::ReadError;
 pub use recency::applied_index;
 pub use record::{child_record, detached_record, founding_record};
+#[doc(hidden)]
+pub use recovery::{Incarnation, LogEnd};
 pub use runtime::{STACK_BYTES, runtime};
 pub use service::ConsensusService;
 pub use setup::{DataSetup, Setup};

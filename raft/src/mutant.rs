@@ -73,8 +73,16 @@ mutants! {
     ChildOfOlderState = "child-of-older-state",
     /// A split that is applied again after a restart makes its child anew.
     SplitOverLivingChild = "split-over-living-child",
+    /// A replica that is damaged at startup begins empty under its old member ID, without its vote and its log.
+    DamagedReplicaKeepsItsId = "damaged-replica-keeps-its-id",
     /// A parent goes on serving the slots of its child.
     TwoShardsServeOneSlot = "two-shards-serve-one-slot",
+    /// A recovery drops the entries that the survivor has logged but not applied.
+    RecoverySkipsLogTail = "recovery-skips-log-tail",
+    /// A recovery neither expels nor removes the lost nodes.
+    RecoveryWithoutFence = "recovery-without-fence",
+    /// Automatic repair removes the voters of a lost node without replacing them.
+    RepairOnlyRemoves = "repair-only-removes",
 }
 
 impl Mutant {

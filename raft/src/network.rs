@@ -76,6 +76,9 @@ impl Sender {
         if route.shard != shard.0 || route.target != *node {
             return Err(format!("this is node {node}, not node {}", route.target));
         }
+        if self.speakers.is_expelled(route.source) {
+            return Err("the cluster was recovered without the sender".into());
+        }
         Ok(())
     }
 

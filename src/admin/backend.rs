@@ -46,8 +46,12 @@ pub trait AdminBackend: Send + Sync + 'static {
     fn digest(&self) -> Answer<'_, DigestView>;
     /// The same of some slots; replicas that differ from a majority of the voters are taken out of service.
     fn verify(&self, slots: Range<u16>) -> Answer<'_, DigestView>;
-    /// Makes this node the only voter of a new cluster, if its own has no quorum and that is `confirmed`.
+    /// Recovers from the loss of a quorum, if that is `confirmed`.
     fn recover(&self, confirmed: bool) -> Answer<'_, Done>;
+    /// Like `recover`, with a choice of sources for shards.
+    fn recover_with(&self, request: super::routes::Recovery) -> Answer<'_, Done> {
+        self.recover(request.is_confirmed)
+    }
     /// The shards, and what is going on with them.
     fn shards(&self) -> Answer<'_, ShardsView>;
 

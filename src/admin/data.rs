@@ -15,7 +15,7 @@ use axum::response::sse::{Event, Sse};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Router};
-use futures::stream::{self, Stream, StreamExt};
+use futures::stream::{self, BoxStream, Stream, StreamExt};
 use serde::Deserialize;
 use serde_json::json;
 use std::convert::Infallible;
@@ -27,6 +27,8 @@ use utoipa::IntoParams;
 
 /// The header that tells of which log index an export is.
 pub const LOG_INDEX: &str = "talus-log-index";
+/// The header with the cursor from which the change feed continues an export.
+pub const CURSOR: &str = "talus-cursor";
 
 /// A watcher that is told no changes for so long is sent a bookmark.
 const BOOKMARK_MS: u64 = 5000;
@@ -69,7 +71,8 @@ pub struct Form {
 }
 
 /// Exports all data at one log index, returned in the `Talus-Log-Index` header. A sharded cluster exports each
-/// shard at its own index and omits the header. Requires permission to run SYNC.
+/// shard at its own index and omits the header. The change feed continues from the `Talus-Cursor` header.
+/// Requires permission to run SYNC.
 #[utoipa::path(get, path = "/v1/export", params(Form), responses(
     (status = 200, content_type = "application/octet-stream"),
     (status = 400, body = Refusal),
@@ -90,7 +93,8 @@ pub async fn export(
     let export = backend.export(reader, format).await?;
     let kind = [(header::CONTENT_TYPE, "application/octet-stream")];
     let index = export.index.map(|index| [(LOG_INDEX, index.to_string())]);
-    Ok((kind, index, Body::from_stream(holding(place, export.pieces))).into_response())
+    let cursor = [(CURSOR, export.cursor)];
+    Ok((kind, index, cursor, Body::from_stream(holding(place, export.pieces))).into_response())
 }
 
 /// Streams changes after a cursor as `changes` and `bookmark` events; an `error` event ends the stream.
@@ -129,7 +133,7 @@ pub async fn changes(
     let place = places.take()?;
     let first = backend.changes(reader.clone(), watch.clone()).await?;
     watch.block_ms = Some(BOOKMARK_MS);
-    let events = pages(backend, reader, watch, first).flat_map(|page| stream::iter(events(page)));
+    let events = pages(backend, reader, watch, first).flat_map(events);
     Ok(Sse::new(holding(place, events.map(Ok::<_, Infallible>))).into_response())
 }
 
@@ -140,7 +144,7 @@ fn pages(
     watch: Watch,
     first: Page,
 ) -> impl Stream<Item = Result<Page, Refusal>> {
-    let cursor = |page: &Page| page.cursor(page.index);
+    let cursor = |page: &Page| page.next_cursor();
     let rest = stream::unfold(Some(cursor(&first)), move |after| {
         let (backend, reader, mut watch) = (Arc::clone(&backend), reader.clone(), watch.clone());
         async move {
@@ -153,20 +157,14 @@ fn pages(
     stream::iter([Ok(first)]).chain(rest)
 }
 
-fn events(page: Result<Page, Refusal>) -> Vec<Event> {
-    let page = match page {
-        Ok(page) => page,
+fn events(page: Result<Page, Refusal>) -> BoxStream<'static, Event> {
+    let event = |(name, cursor, data): (&'static str, String, serde_json::Value)| {
+        Event::default().event(name).id(cursor).data(data.to_string())
+    };
+    match page {
+        Ok(page) => stream::iter(page.events().map(event)).boxed(),
         Err(refusal) => {
-            return vec![Event::default().event("error").data(json!(refusal).to_string())];
-        }
-    };
-    let event = |name, index, data: serde_json::Value| {
-        Event::default().event(name).id(page.cursor(index)).data(data.to_string())
-    };
-    match &page.entries[..] {
-        [] => vec![event("bookmark", page.index, json!({ "index": page.index }))],
-        entries => {
-            entries.iter().map(|entry| event("changes", entry.index, entry.json())).collect()
+            stream::iter([Event::default().event("error").data(json!(refusal).to_string())]).boxed()
         }
     }
 }

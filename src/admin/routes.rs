@@ -175,12 +175,18 @@ pub struct Force {
 }
 
 /// Confirmation of a recovery that may lose data.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Recovery {
     /// Set to true to recover. Otherwise the error response describes what would be lost.
     #[serde(default, rename = "unsafe")]
     pub is_confirmed: bool,
+    /// First slots of the shards to restore from the latest backup even if a replica survives.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub from_backup: Vec<u16>,
+    /// First slots of the shards to recreate empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub discard: Vec<u16>,
 }
 
 /// The slot range to compare.
@@ -410,13 +416,13 @@ async fn verify(
     Ok(Json(backend.verify(first..last + 1).await?))
 }
 
-/// Recovers from permanent quorum loss by bootstrapping a new cluster from this node's data.
+/// Recovers from permanent quorum loss: rebuilds the affected shards or, if unsharded, bootstraps a new cluster from this node.
 #[utoipa::path(post, path = "/v1/recover", request_body = Recovery, responses(
     (status = 200, body = Done),
     (status = 409, body = Refusal),
 ))]
 async fn recover(State(backend): Backend, recovery: Input<Recovery>) -> Output<Done> {
-    Ok(Json(backend.recover(recovery?.is_confirmed).await?))
+    Ok(Json(backend.recover_with(recovery?.0).await?))
 }
 
 /// Lists this node's settings with their values and sources.

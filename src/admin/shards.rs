@@ -29,8 +29,11 @@ pub struct ShardsView {
     pub is_balancing: bool,
     /// Nodes whose replicas are being moved to other nodes.
     pub leaving: Vec<u64>,
-    /// The move in progress.
+    /// The first of the moves in progress.
     pub moving: Option<Move>,
+    /// All moves in progress, at most one per shard.
+    #[serde(default)]
+    pub running: Vec<Move>,
     /// The moves that would balance the cluster as it is now.
     pub moves: Vec<Move>,
     /// Whether moves are blocked because no target node has enough disk space.
@@ -165,7 +168,7 @@ pub(super) async fn preview_split(
     Ok(Json(backend.preview_split(split?.0.asked()?).await?))
 }
 
-/// Moves replicas one at a time until the nodes are balanced.
+/// Moves replicas until the nodes are balanced.
 #[utoipa::path(post, path = "/v1/shards/balance", responses(
     (status = 200, body = Done),
     (status = 409, body = Refusal),
@@ -175,7 +178,7 @@ pub(super) async fn balance(State(backend): Backend) -> Output<Done> {
     Ok(Json(backend.reshard(Reshard::Balance(true)).await?))
 }
 
-/// Pauses balancing after the current move.
+/// Pauses balancing after the moves in progress.
 #[utoipa::path(delete, path = "/v1/shards/balance", responses(
     (status = 200, body = Done),
     (status = 409, body = Refusal),
@@ -196,7 +199,7 @@ pub(super) async fn move_replica(State(backend): Backend, asked: Input<Move>) ->
     Ok(Json(backend.reshard(Reshard::Move(asked?.0)).await?))
 }
 
-/// Cancels the current move, if any, and pauses balancing. A replica that has caught up may still be promoted.
+/// Cancels the moves that are not required, and pauses balancing. A replica that has caught up may still be promoted.
 #[utoipa::path(delete, path = "/v1/shards/move", responses(
     (status = 200, body = Done),
     (status = 409, body = Refusal),

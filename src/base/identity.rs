@@ -19,9 +19,11 @@
 //!   neither; paths and devices change by themselves.
 
 pub(crate) mod format1;
+mod quarantine;
 mod roster;
 mod seed;
 
+use std::collections::BTreeSet;
 use std::fs::{File, TryLockError};
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -32,6 +34,8 @@ use raft::{ClusterId, NodeId, Starts, replace_file};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+#[doc(hidden)]
+pub use quarantine::{LastFault, Quarantine, SetAside};
 pub use roster::{Birth, Listed, Roster};
 pub use seed::Seed;
 
@@ -70,6 +74,9 @@ pub struct Marks {
     pub diverged: Option<String>,
     /// Clusters that an operator has given up for lost: its own, or those that its own was recovered from.
     pub given_up: Vec<String>,
+    /// Nodes that a recovery of shards has excluded from this cluster, possibly including this one.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub expelled: BTreeSet<NodeId>,
 }
 
 impl Identity {

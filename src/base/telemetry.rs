@@ -162,6 +162,8 @@ group! {
         slots_verified,
         /// Verifications in which this node found diverged replicas
         verifications_failed,
+        /// Replicas that this node has set aside for automatic replacement
+        replicas_set_aside,
         /// Changes of leader seen
         leader_changes,
         /// Dropped PUBLISH messages, counted per destination node, and dropped keyspace notifications

@@ -56,7 +56,9 @@ pub const PARTS: &[(&str, &[Source])] = &[
     ("Operations", &[
         page!("console"),
         page!("monitoring"),
+        page!("health"),
         page!("grow"),
+        page!("zones"),
         page!("shards"),
         page!("upgrade"),
         page!("upgrade-format-1"),
@@ -69,6 +71,7 @@ pub const PARTS: &[(&str, &[Source])] = &[
         page!("troubleshoot"),
         page!("lose-a-node"),
         page!("replace-a-disk"),
+        page!("damaged-replica"),
         page!("lose-the-quorum"),
         page!("restore"),
     ]),

@@ -78,8 +78,9 @@ pub const OF_THE_CLUSTER: &[Kind] = &[
         written: "Not by this attempt, but **possibly** by an earlier one.",
         advice: "Read the affected keys before you send the write with a new number.",
     },
-    refusal("NOTKEPT", "The cursor is older than the history that the [change feed](changes.md) retains.",
-        "Take an export, and resume the feed from the log index of that export."),
+    refusal("NOTKEPT", "The cursor is older than the history that the [change feed](changes.md) retains, \
+            predates a restore or an unsafe recovery, or does not match the shards.",
+        "Take an export, and resume the feed from the cursor of that export."),
     refusal("NOMASTERLINK", "A Redis replica requested a synchronization that this node cannot provide at \
             present.",
         "The replica retries automatically. If the error persists, fix the cause that the message gives."),

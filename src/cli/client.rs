@@ -60,6 +60,22 @@ impl Client {
         })
     }
 
+    /// Sends a POST request. The inner error is a refusal by a safety check.
+    pub fn post_checked<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: &Value,
+    ) -> Result<Result<T, Refusal>, Failure> {
+        let body = body.to_string();
+        self.ask_first(|url| {
+            let (status, text) = self.send(&Method::POST, &format!("{url}{path}"), &body)?;
+            Ok(match serde_json::from_str::<Refusal>(&text) {
+                Ok(refusal) if refusal.code == Code::WouldBreak => Ok(Err(refusal)),
+                _ => read(url, status, &text).map(Ok),
+            })
+        })
+    }
+
     /// Whether the node can serve; that it cannot is an answer, too.
     pub fn readiness(&self) -> Result<Readiness, Failure> {
         self.ask_first(|url| {

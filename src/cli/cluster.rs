@@ -3,6 +3,7 @@
 use super::access::Access;
 use super::change::{Change, Request, request};
 use super::client::Client;
+use super::recover::{PREVIEWED, Recover};
 use super::say;
 use super::shards::{self, Reshard};
 use super::split;
@@ -107,13 +108,9 @@ enum Verb {
     /// Compare replicas one slot range at a time, and take any that differ from a majority of voters out of
     /// service. Exits with 1 if any differ, or 2 if some could not be compared
     Verify,
-    /// Recover from permanent quorum loss by bootstrapping a new cluster from the node at --url. Without
-    /// --unsafe, only shows what would be lost
-    Recover {
-        /// Perform the recovery, even though acknowledged writes may be lost
-        #[arg(long = "unsafe")]
-        is_confirmed: bool,
-    },
+    /// Recover from permanent quorum loss: rebuild the shards without a quorum or, if unsharded, bootstrap a new
+    /// cluster from the node at --url. Without --unsafe, only shows what would be lost and exits with 3
+    Recover(Recover),
 }
 
 impl Cluster {
@@ -128,9 +125,10 @@ impl Cluster {
             Verb::Reshard(asked) => self.reshard(&client, asked),
             Verb::Digest => self.digest(&client),
             Verb::Verify => self.verify(&client),
-            Verb::Recover { is_confirmed } => {
-                let body = Some(json!({ "unsafe": is_confirmed }));
-                self.act(&client, (Method::POST, "/v1/recover".into(), body))
+            Verb::Recover(recover) => {
+                let Some(done) = recover.run(&client)? else { return Ok(PREVIEWED.into()) };
+                self.print(&done, |done| format!("{}\n", done.message));
+                Ok(ExitCode::SUCCESS)
             }
             Verb::Finalize => self.act(&client, (Method::POST, "/v1/finalize".into(), None)),
             Verb::Snapshot => self.act(&client, (Method::POST, "/v1/snapshot".into(), None)),

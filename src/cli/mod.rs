@@ -19,9 +19,11 @@ mod migrate;
 mod playground;
 mod pod;
 mod progress;
+mod recover;
 mod scratch;
 mod serve;
 mod shards;
+mod split;
 mod table;
 #[cfg(test)]
 mod tests;

@@ -34,12 +34,12 @@ pub enum Reshard {
         #[command(flatten)]
         patience: Patience,
     },
-    /// Show the replica moves that would balance the nodes; with --start, run them one at a time
+    /// Show the replica moves that would balance the nodes; with --start, run them
     Balance {
         /// Start balancing
         #[arg(long)]
         start: bool,
-        /// Pause balancing after the current move
+        /// Pause balancing after the moves in progress
         #[arg(long, conflicts_with = "start")]
         pause: bool,
         #[command(flatten)]
@@ -58,7 +58,7 @@ pub enum Reshard {
         #[command(flatten)]
         patience: Patience,
     },
-    /// Cancel the current move and pause balancing
+    /// Cancel the moves that are not required, and pause balancing
     CancelMove,
 }
 
@@ -114,7 +114,9 @@ impl Reshard {
     /// Whether a move has left the plan undone. The cluster may be far from steady then.
     fn is_given_up(&self, view: &ShardsView) -> bool {
         let Self::Move { slot, .. } = self else { return false };
-        view.moving.is_none_or(|it| it.shard != *slot) && self.check_done(view).is_err()
+        // An older server reports only `moving`.
+        let mut running = view.running.iter().chain(&view.moving);
+        running.all(|it| it.shard != *slot) && self.check_done(view).is_err()
     }
 
     /// A cluster also becomes steady by giving up what can no longer be done.
@@ -218,6 +220,7 @@ fn activity(view: &ShardsView) -> String {
             .then(|| format!("nodes that are leaving: {}", list(&view.leaving))),
         view.moving
             .map(|it| format!("{}; moves to balance: {}", describe(view, &it), view.moves.len())),
+        (view.running.len() > 1).then(|| format!("moves in progress: {}", view.running.len())),
         view.lacks_room.then(|| NO_ROOM.into()),
         view.awaits_node.then(|| AWAY.into()),
         (leaderless > 0).then(|| format!("shards without a leader: {leaderless}")),

@@ -175,12 +175,16 @@ fn what_to_do_next() {
     let learner = view(&healthy, |facts| facts.members[2].role = Role::Learner);
     assert_eq!(next(learner).as_deref(), Some("`talus cluster promote 3`"));
     let away = [State::Healthy, State::Unreachable, State::Healthy];
-    let replace = "start node 2, or `talus cluster replace 2 NEW`";
-    assert_eq!(next(view(&away, |_| ())).as_deref(), Some(replace));
+    let remove = "start node 2; if it is permanently lost: talus cluster remove 2";
+    assert_eq!(next(view(&away, |_| ())).as_deref(), Some(remove));
     let electing = view(&healthy, |facts| facts.leader = None);
     assert_eq!(next(electing).as_deref(), Some("wait for the election"));
     let lost = [State::Healthy, State::Unreachable, State::Unreachable];
-    assert_eq!(next(view(&lost, |_| ())).as_deref(), Some("start node 2"));
+    let recover = "start nodes 2, 3; if permanently lost: talus cluster recover";
+    assert_eq!(next(view(&lost, |_| ())).as_deref(), Some(recover));
+    let mut joining = view(&healthy, |facts| facts.members[2].role = Role::Learner);
+    joining.members[2].joining = true;
+    assert_eq!(next(joining).as_deref(), Some("wait for node 3, which is joining"));
 }
 
 #[test]

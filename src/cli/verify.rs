@@ -49,7 +49,12 @@ impl Verified {
         }
         for id in view.diverged {
             self.diverged.push(id);
-            self.differences.push(format!("node {id} differs {place}: talus cluster rebuild {id}"));
+            let condition = match view.shards.is_empty() {
+                true => "",
+                false => "; the replica is replaced automatically, unless the node is now DIVERGED",
+            };
+            self.differences
+                .push(format!("node {id} differs {place}{condition}: talus cluster rebuild {id}"));
         }
         let of_shards = view.shards.into_iter().flat_map(|shard| shard.replicas);
         let errors =

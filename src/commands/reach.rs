@@ -56,11 +56,19 @@ impl Command {
             "script|exists" => Reach::All(Merge::And),
             "randomkey" => Reach::All(Merge::Any),
             "talus.sweep" | "talus.evict" | "talus.keepscript" => Reach::Own,
+            "talus.followshard" => Reach::Own,
+            "talus|backlog" => Reach::Common,
             "pkscanrange" | "pkrscanrange" => Reach::Unsplit,
             _ if !self.keys.is_empty() || !(self.is_read() || self.is_write()) => Reach::Keys,
             name if name == "talus.limits" || name.starts_with("function|") => Reach::Common,
             _ => Reach::Unsplit,
         }
+    }
+
+    /// Whether shards refuse it at a feature level, although its [reach](Self::reach) allows it.
+    #[doc(hidden)]
+    pub fn needs_one_shard_at(&self, level: u32) -> bool {
+        level < super::COMPATIBILITY_LEVEL && self.name == "talus|backlog"
     }
 
     /// Whether it may be a part of a transaction or a script in a shard.
@@ -143,15 +151,7 @@ mod tests {
         refused.sort_unstable();
         assert_eq!(
             refused,
-            [
-                "pkrscanrange",
-                "pkscanrange",
-                "scanx",
-                "swapdb",
-                "talus.follow",
-                "talus.ping",
-                "talus|backlog"
-            ]
+            ["pkrscanrange", "pkscanrange", "scanx", "swapdb", "talus.follow", "talus.ping"]
         );
     }
 }

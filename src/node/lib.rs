@@ -168,6 +168,9 @@ fn start_tasks(server: &Arc<Server>) {
     tokio::spawn(talus_server::announce_changes(Arc::clone(server)));
     tokio::spawn(migration::run(Arc::clone(server)));
     tokio::spawn(priority::run(Arc::clone(server)));
+    tokio::spawn(membership::voters::run(Arc::clone(server)));
+    tokio::spawn(membership::addresses::check_advertised(Arc::clone(server)));
+    tokio::spawn(lifecycle::damage::watch(Arc::clone(server)));
     tokio::spawn(verify::regularly(Arc::clone(server)));
     tokio::spawn(level::run(Arc::clone(server)));
     tokio::spawn(status::observe(Arc::clone(server)));
@@ -181,6 +184,7 @@ async fn serve_clients(
     plain: Vec<TcpListener>,
     tls: Vec<TcpListener>,
 ) {
+    recovery::check_before_serving(&server).await;
     first_users.before_clients(&server).await;
     for listener in plain {
         tokio::spawn(talus_server::serve(Arc::clone(&server), listener));

@@ -16,6 +16,8 @@ pub mod audit;
 pub mod clients;
 mod connection;
 mod control;
+#[doc(hidden)]
+pub mod damage;
 mod export;
 mod maintenance;
 mod metrics;
@@ -55,6 +57,10 @@ pub use access::{Guest, watch_users};
 pub use connection::listener::{bind, serve, serve_tls};
 pub use control::{Control, Request};
 pub use export::feed::{FeedError, poll_changes};
+#[doc(hidden)]
+pub use export::records::{BacklogStream, serve_backlog};
+#[doc(hidden)]
+pub use export::remote::{ExportStream, serve_export};
 pub use export::{Export, export};
 pub use maintenance::big_keys::watch_big_keys;
 pub use maintenance::restrictions::{update as update_restrictions, watch_restrictions};

@@ -13,6 +13,7 @@ use raft::{Room, Status};
 use storage::{DbStats, EngineStats, Level, Stats};
 
 use super::shards::Route;
+use super::shards::tolerance::{Tolerance, reachable};
 use super::{Allocator, Replica, Server};
 use crate::node_commands::process;
 use talus_backup::Known;
@@ -34,6 +35,7 @@ struct Node<'a> {
     disk: Option<Disk>,
     backups: Known,
     shards: Vec<Shard>,
+    tolerance: Tolerance,
 }
 
 /// A shard with data that has a replica here.
@@ -96,6 +98,9 @@ const ROWS: &[Row] = rows! { node:
     Gauge drained = node.replica.is_drained();
     /// 1 if this node's data differs from the majority's
     Gauge diverged = node.replica.marked().marks.diverged.is_some();
+    /// Replicas on this node that are set aside and not yet replaced
+    Gauge replicas_damaged =
+        node.server.shards.load().roster.get().map_or(0, |it| it.quarantine.replicas().len() as u64);
     /// Offset of this node's clock from the majority's; positive if ahead
     Gauge clock_skew_seconds = seconds(node.replica.consensus.agreed_time_ms(), wall_clock_ms());
     /// How far log time is ahead of the majority's clocks, in the local replica where it leads most
@@ -163,6 +168,13 @@ const ROWS: &[Row] = rows! { node:
     Gauge raft_member_lag_entries["member"] = lags(&node.status);
     /// Time since each member last responded; reported by the leader
     Gauge raft_member_silence_seconds["member"] = silences(node);
+
+    /// Additional node failures that the weakest shard tolerates; 0 without a quorum
+    Gauge failures_tolerated = node.tolerance.quorum.spare;
+    /// Shards of the cluster without a quorum; an unsharded cluster counts as one shard
+    Gauge shards_unavailable = node.tolerance.unavailable();
+    /// Shards of the cluster that have a quorum, but a missing, unreachable or damaged voter
+    Gauge shards_under_replicated = node.tolerance.under_replicated();
 
     /// Number of slots in each local shard; the label is its first slot
     Gauge shard_slots["shard"] = node.by_shard(|it| it.replica.current.load().slots().len() as u64);
@@ -297,9 +309,11 @@ impl Server {
     pub fn metrics(&self) -> String {
         let (config, replica) = (self.config.config(), self.replica.load_full());
         let backups = self.backups.known.lock().clone();
+        let status = replica.consensus.status();
         let node = Node {
             server: self,
-            status: replica.consensus.status(),
+            tolerance: Tolerance::with(self, &status, &reachable(&self.shards.load())),
+            status,
             log: replica.wal.stats(),
             store: self.shards.load().stats(),
             engine: self.shards.load().engine_stats(),

@@ -35,6 +35,7 @@ mod collect;
 mod collections;
 mod core;
 mod cursors;
+mod damage;
 mod dead;
 mod digest;
 mod drain;
@@ -100,6 +101,8 @@ pub use collections::{
 };
 #[doc(hidden)]
 pub use collections::{FieldEdit, FieldState};
+#[doc(hidden)]
+pub use damage::{damaged_stores, is_damage};
 pub use digest::{Digest, Digester};
 pub use effects::{Effect, ExpiredField};
 pub use engine::{EngineStats, Level};

@@ -197,6 +197,6 @@ fn an_oversized_body_is_refused_before_it_arrives() {
     let node = Node::start(dir.path(), &CROWDED);
     let head = "POST /v1/command HTTP/1.1\r\nContent-Type: application/json\r\n";
     let stream = send(&node, &format!("{head}Content-Length: 10000000000\r\n\r\n"));
-    await_line(&stream, "400 Bad Request");
+    await_line(&stream, "413 Payload Too Large");
     expect(&node, "POST /v1/command", "", &" ".repeat(1 << 20), "at most 65536 bytes");
 }

@@ -7,7 +7,7 @@ use talus::config::address::RPC_ABOVE;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
 
-use crate::processes::{Cluster, Node};
+use crate::processes::{Cluster, Node, free_port};
 
 /// Starts a node's directory at other ports.
 fn move_node(cluster: &mut Cluster, node: usize, args: &[&str]) {
@@ -77,6 +77,14 @@ fn an_address_at_which_nobody_answers_replaces_no_other() {
     std::thread::sleep(std::time::Duration::from_secs(2));
     assert_whole(&cluster);
     assert_eq!(cluster.id(2), id);
+}
+
+#[test]
+fn an_advertised_address_without_a_listener_is_reported() {
+    let address = format!("127.0.0.1:{}", free_port());
+    let cluster = Cluster::start_with(1, &["--advertise", &address]);
+    let warning = format!("cannot connect to the advertised address {address}");
+    cluster.wait_for("the warning", |it| it.nodes[0].log().contains(&warning));
 }
 
 /// Passes connections to a port of 127.0.0.2 on to 127.0.0.1, until it is dropped.

@@ -41,7 +41,7 @@ fn the_doctor_finds_what_is_wrong_and_leaves_no_trace() {
 
     let id = cluster.id(1);
     cluster.nodes[1].kill();
-    finds_at(&cluster.nodes[0], &[], &["FAIL  quorum", &format!("talus cluster remove {id}")]);
+    finds_at(&cluster.nodes[0], &[], &["FAIL  quorum", &format!("start node {id}")]);
     let stranger = Node::start(cluster.dir(), &["--set=server.password=word"]);
     let join = ["--join", &stranger.address(), "--set=node.peer_password=word"];
     finds_at(&cluster.nodes[1], &join[..2], &["warn  join", "asks for a password"]);

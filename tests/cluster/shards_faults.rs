@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use resp::Reply;
 
 use super::shards::{QUARTERS, await_steady, await_votes, play, replicas_in, with_a_bystander};
-use super::verify::{KEY, with_one_spoiled};
+use super::verify::{KEY, spoil_one};
 use crate::load::{Load, assert_found};
 use crate::processes::{Cluster, Node, PATIENCE, flat};
 
@@ -265,7 +265,8 @@ fn replicas_are_compared_while_the_leaders_of_shards_change() {
 
 #[test]
 fn a_node_that_differs_is_rebuilt_only_while_no_shard_needs_it() {
-    let mut cluster = with_one_spoiled(3, 2);
+    // From level 5 on, only the replica is replaced.
+    let mut cluster = spoil_one(Cluster::start_with(3, &["--set=node.feature_level_max=4"]), 2);
     cluster.nodes[0].expect(&["split", "--shards", "2"], 0, &[]);
     (0..2).for_each(|_| cluster.join(&[]));
     await_votes(&cluster);
@@ -278,10 +279,10 @@ fn a_node_that_differs_is_rebuilt_only_while_no_shard_needs_it() {
     cluster.nodes[1].kill();
     let is_refused = |it: &Cluster| {
         let (code, text) = it.nodes[0].cli(&["rebuild", &id, "--dry-run"]);
-        code == 3 && text.contains(&format!("has no majority without node {id}"))
+        code == 3 && text.contains(&format!("no majority without node {id}"))
     };
     cluster.wait_for("a refusal", is_refused);
-    cluster.nodes[0].expect(&["rebuild", &id], 3, &["has no majority"]);
+    cluster.nodes[0].expect(&["rebuild", &id], 3, &["no majority"]);
 
     cluster.nodes[1].restart();
     cluster.wait_for("a rebuild", |it| it.nodes[0].cli(&["rebuild", &id]).0 == 0);
@@ -476,7 +477,7 @@ fn a_removal_tells_what_becomes_of_the_shards_of_its_node() {
     cluster.nodes[0].expect(&orderly, 0, &["afterwards: 3 of 3 voters there"]);
     cluster.nodes[0].expect(&forced, 0, &["afterwards: 2 of 2 voters there"]);
     cluster.nodes[1].kill();
-    let loss = format!("has no majority without node {id}: its keys may be lost");
+    let loss = format!("no majority without node {id}: its keys may be lost");
     cluster.wait_for("a warning", |it| it.nodes[0].cli(&forced).1.contains(&loss));
 }
 

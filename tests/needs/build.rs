@@ -49,6 +49,7 @@ const NEEDS: &[(&str, &[Probe])] = &[
     ("redis", &[Program("redis-server"), Program("redis-cli"), Program("redis-check-rdb")]),
     ("redis_cli", &[Program("redis-cli")]),
     ("root", &[ROOT]),
+    ("script", &[Program("script")]),
     ("strace", &[Program("strace")]),
     ("valkey", &[File("TALUS_VALKEY", "")]),
 ];

@@ -19,6 +19,7 @@ mod incoming;
 mod manifest;
 pub(crate) mod receive;
 pub(crate) mod send;
+mod staged;
 
 use std::io;
 use std::path::{Path, PathBuf};

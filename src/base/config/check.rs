@@ -19,6 +19,7 @@ const CHECKS: &[fn(&Config) -> Option<Problem>] = &[
     join,
     replica,
     unattended,
+    zones,
     elections,
     batches,
     memory,
@@ -118,6 +119,15 @@ fn unattended(config: &Config) -> Option<Problem> {
         "node.unattended needs node.join",
         "list all nodes in node.join, including this one",
     )
+}
+
+fn zones(config: &Config) -> Option<Problem> {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+    let zones = [("node.zone", &config.node.zone), ("node.leader_zone", &config.node.leader_zone)];
+    let (setting, zone) =
+        zones.into_iter().find(|(_, zone)| zone.len() > 63 || !zone.chars().all(is_allowed))?;
+    let message = format!("{setting}: '{}' is not a zone name", zone.escape_debug());
+    problem(true, message, "use up to 63 letters, digits, '-', '_' and '.', as in eu-west-1a")
 }
 
 fn elections(config: &Config) -> Option<Problem> {

@@ -128,6 +128,12 @@ settings! {
         /// Leader election priority. The eligible voter with the lowest number is preferred. A node with 0
         /// leads only while no other can, for example when only it has the latest log entries.
         priority: u32 = "100" .redis("replica-priority").within(0, 2_147_483_647).live();
+        /// Failure domain of this node, such as an availability zone or a rack. The voters of each shard are
+        /// spread over zones. If empty, the node counts as a zone of its own.
+        zone: String = "" .flag("zone", "NAME");
+        /// Zone that should lead all shards while it has a healthy voter. Set it on every node. Empty means
+        /// no preference.
+        leader_zone: String = "" .live();
         /// Highest feature level that this node agrees to; 0 means the highest that its version supports. Set
         /// it to the current level during an upgrade to keep a rollback possible. It never lowers the level.
         feature_level_max: u32 = "0" .live();
@@ -326,6 +332,16 @@ settings! {
         split_bytes: Bytes = "0" .live();
         /// Rebalance replicas across nodes automatically, for example after a node joins.
         balance: bool = "false" .live();
+        /// Time after which the replicas and the vote of an unreachable node go to other nodes. The replicas
+        /// of a drained node wait six times as long. 0 disables this and the automatic correction of shards
+        /// that break the zone rule. Requires feature level 5.
+        repair_after_s: Seconds = "600" .within(0, 31_536_000).live();
+        /// Maximum number of replicas that a node sends or receives concurrently for moves. Below feature
+        /// level 5, the cluster runs one move at a time.
+        moves_per_node: u32 = "2" .within(1, 64).live();
+        /// Period over which request rates are averaged for balancing; 0 balances by size only. Requires
+        /// feature level 5.
+        load_window_s: Seconds = "300" .within(0, 86_400).live();
         /// Rate limit, per second, for copying data to a replica that is moving or far behind; 0 means no
         /// limit. `raft.snapshot_bytes_per_s` also applies.
         move_bytes_per_s: Bytes = "32mb" .live();

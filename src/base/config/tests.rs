@@ -172,6 +172,7 @@ fn what_must_hold_between_settings() {
         (&[("server.port", "52000")], "no port 15000 above server.port 52000 for HTTP"),
         (&[("raft.port", "21379")], "Redis clients, HTTP and other nodes need a port each"),
         (&[("node.join", "a b:x")], "node.join: 'b:x' is not HOST:PORT"),
+        (&[("node.zone", "a b")], "node.zone: 'a b' is not a zone name"),
         (&[("node.advertise", "x:y:z")], "node.advertise: 'x:y:z' is not HOST or HOST:PORT"),
         (&[("node.replica", "yes")], "a replica needs a cluster to join"),
         (&[("raft.election_timeout_min_ms", "900")], "raft.election_timeout_min_ms must be below"),

@@ -133,6 +133,12 @@ impl Roster {
         ShardId(u32::from(generation_of(member)) << 16 | shard.0)
     }
 
+    /// The newest replica of each shard, including removed ones and children that have not started.
+    #[doc(hidden)]
+    pub fn all(&self) -> Vec<(ShardId, Listed)> {
+        self.rows.lock().iter().map(|(shard, it)| (ShardId(*shard), *it)).collect()
+    }
+
     /// The replicas that are to run now, unless they are set aside.
     pub fn running(&self) -> Vec<(ShardId, Listed)> {
         let rows = self.rows.lock();

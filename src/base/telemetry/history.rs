@@ -73,9 +73,9 @@ pub enum EventKind {
     Back,
     /// A member took a snapshot, or installed one.
     Snapshot,
-    /// Something is wrong with the disk or the clock of a member.
+    /// Something is wrong with the disk or the clock of a member, or shards are under-replicated or unavailable.
     Trouble,
-    /// A disk or clock problem was resolved.
+    /// Such a problem was resolved.
     Mended,
     /// An event type from a newer version.
     #[serde(other)]

@@ -8,6 +8,7 @@
 
 mod certificate;
 mod cluster;
+mod damage;
 mod exposure;
 mod machine;
 mod node;
@@ -46,6 +47,7 @@ impl Doctor {
         findings.extend(certificate::examine(&loaded.config));
         findings.extend(machine::examine(&loaded.config));
         findings.extend(exposure::examine(&loaded.config));
+        findings.extend(damage::examine(std::path::Path::new(&loaded.config.node.data_dir)));
         findings.extend(node::examine(&Live::new(loaded), &self.access));
         findings
     }

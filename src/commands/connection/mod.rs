@@ -76,6 +76,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
             .allow_busy()
             .docs("6.2.0", "O(1)", "Restores the connection's initial state.", ""),
         Command::session("select", exactly(2), |args| Ok(SessionVerb::Select(args.database()?)))
+            .takes_database()
             .any_time()
             .fast()
             .docs("1.0.0", "O(1)", "Chooses the database.", "index:integer"),

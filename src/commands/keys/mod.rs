@@ -91,6 +91,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
     Group::Generic,
     [
         Command::write::<Copy>("copy", at_least(3), key_specs::COPY)
+            .takes_database()
             .denies_oom()
             .event("copy_to")
             .docs(
@@ -157,7 +158,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
                 "host port:integer key destination-db:integer timeout:integer [COPY] [REPLACE] \
                  [AUTH password | AUTH2 username password] [KEYS key...]",
             ),
-        Command::write::<Move>("move", exactly(3), key_specs::EDIT).fast().docs(
+        Command::write::<Move>("move", exactly(3), key_specs::EDIT).takes_database().fast().docs(
             "1.0.0",
             "O(1)",
             "Moves a key to another database.",
@@ -304,11 +305,13 @@ pub(super) static SERVER_TABLE: &[Command] = &Command::family(
                 RESTORE_SYNTAX,
             ),
         Command::write::<SwapDb>("swapdb", exactly(3), key_specs::NO_KEYS)
+            .takes_database()
             .fast()
             .category(Category::Keyspace)
             .dangerous()
             .docs("4.0.0", "O(1)", "Swaps two databases.", "index1:integer index2:integer"),
         Command::write::<Evict>("talus.evict", at_least(4), key_specs::NO_KEYS)
+            .takes_database()
             .internal()
             .event("evicted")
             .docs(
@@ -319,12 +322,23 @@ pub(super) static SERVER_TABLE: &[Command] = &Command::family(
             ),
         Command::write::<Follow>("talus.follow", at_least(4), key_specs::NO_KEYS)
             .internal()
+            .takes_database()
             .since_level(super::MIGRATION_LEVEL)
             .docs(
                 "7.2.0",
                 "That of the requests in it",
                 "Applies what the source of a migration has sent.",
                 "expected progress source [word...]",
+            ),
+        Command::write::<follow::ShardStep>("talus.followshard", at_least(2), key_specs::NO_KEYS)
+            .internal()
+            .takes_database()
+            .since_level(super::COMPATIBILITY_LEVEL)
+            .docs(
+                "7.2.0",
+                "That of the requests in it",
+                "Applies one shard's part of a migration.",
+                "verb [word...]",
             ),
         Command::read::<exists::Version>("talus.version", exactly(2), key_specs::LOOK)
             .internal()

@@ -147,13 +147,13 @@ static SERVER: &[Command] = &Command::family(
             .for_admins()
             .no_script()
             .docs(SINCE, N_ROWS, "Empties the cache.", ""),
-        Command::admin("compact", at_least(1), admin::compact).for_admins().no_script().docs(
-            SINCE,
-            N_KEYS,
-            "Begins to compact all files of this node.",
-            "[databases]",
-        ),
+        Command::admin("compact", at_least(1), admin::compact)
+            .takes_database()
+            .for_admins()
+            .no_script()
+            .docs(SINCE, N_KEYS, "Begins to compact all files of this node.", "[databases]"),
         Command::admin("compactrange", exactly(4), admin::compact_range)
+            .takes_database()
             .for_admins()
             .no_script()
             .docs(
@@ -162,12 +162,16 @@ static SERVER: &[Command] = &Command::family(
                 "Same as COMPACT, because any file may hold keys in the range.",
                 "databases start end",
             ),
-        Command::admin("purgelogsto", at_least(2), admin::purge_log).for_admins().no_script().docs(
-            SINCE,
-            "Same as SAVE.",
-            "Removes the entries up to an index from the log of this node.",
-            "index:integer [databases]",
-        ),
+        Command::admin("purgelogsto", at_least(2), admin::purge_log)
+            .takes_database()
+            .for_admins()
+            .no_script()
+            .docs(
+                SINCE,
+                "Same as SAVE.",
+                "Removes the entries up to an index from the log of this node.",
+                "index:integer [databases]",
+            ),
     ],
 );
 

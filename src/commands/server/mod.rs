@@ -81,6 +81,8 @@ static TALUS: &[Command] = &Command::family(
             "",
         ),
         Command::admin("talus|members", exactly(2), |_| Ok(AdminVerb::TalusMembers))
+            // Joining nodes poll it. Like Redis's replication handshake, it is not client traffic.
+            .skips_monitor()
             .any_time()
             .tips(CHANGES)
             .docs("7.2.0", "O(N) where N is the number of nodes", "Lists the members as JSON.", ""),

@@ -30,6 +30,7 @@ use talus_admin::backend::{
 use talus_admin::backup::{BackupView, Interval};
 use talus_admin::commands::{Batch, Replies};
 use talus_admin::refusal::Code;
+use talus_admin::routes::Recovery;
 use talus_admin::shards::{Reshard, ShardsView, SplitPreview};
 use talus_admin::stats::{Event, Stats};
 use talus_admin::{
@@ -263,7 +264,11 @@ impl AdminBackend for Backend {
     }
 
     fn recover(&self, confirmed: bool) -> Answer<'_, Done> {
-        Box::pin(recovery::recover(&self.server, confirmed))
+        self.recover_with(Recovery { is_confirmed: confirmed, ..Recovery::default() })
+    }
+
+    fn recover_with(&self, request: Recovery) -> Answer<'_, Done> {
+        Box::pin(recovery::recover(&self.server, request))
     }
 
     fn shards(&self) -> Answer<'_, ShardsView> {

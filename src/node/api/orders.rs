@@ -23,6 +23,7 @@ use super::{backend, guests, service, stats};
 use crate::backup;
 use crate::maintenance::{level, verify};
 use crate::membership::changes;
+use crate::membership::recovery::RecoveryStep;
 use talus_admin::backup::Interval;
 use talus_admin::{Action, Code, Refusal};
 use talus_backup::{BackupId, Draft, Task};
@@ -54,6 +55,8 @@ pub(crate) enum Order {
     Compare { shard: u16, slots: Range<u16>, condemns: bool },
     /// Serve nobody any more: a majority has other data in this place.
     Condemn { place: String },
+    /// Set this member of a data shard aside: a majority has other data in this place.
+    SetAside { shard: u16, member: NodeId, place: String },
     /// Drop that data, and join the cluster behind this address again.
     Rejoin { address: String, votes: bool },
     /// Begin to work on a backup.
@@ -64,6 +67,8 @@ pub(crate) enum Order {
     WritePart { draft: Draft, first: u16 },
     /// Restore that part, to see that it does.
     VerifyPart { backup: BackupId, first: u16 },
+    /// List the location, and report whether it has this backup.
+    FindBackup { backup: BackupId },
     /// To the leader: set how often one is taken.
     ScheduleBackups { interval: Interval },
     /// Say your numbers.
@@ -76,6 +81,8 @@ pub(crate) enum Order {
     Settings,
     /// To the leader: raise the feature level, even if members hold it.
     Finalize,
+    /// Run one step of the recovery of shards.
+    Recover(RecoveryStep),
 }
 
 impl Order {
@@ -87,8 +94,10 @@ impl Order {
             Self::Backup { .. } | Self::BackupJob | Self::Settings => 10,
             Self::Commands { .. } => guests::TIME_MAX.as_secs() + 1,
             Self::WritePart { .. } | Self::VerifyPart { .. } => backup::parts::PART_MAX.as_secs(),
+            Self::FindBackup { .. } => 10,
+            Self::Recover(step) => step.limit_s(),
             Self::ScheduleBackups { .. } => 45,
-            Self::Preflight { .. } | Self::Condemn { .. } => 30,
+            Self::Preflight { .. } | Self::Condemn { .. } | Self::SetAside { .. } => 30,
             Self::Rejoin { .. } | Self::Finalize => 45,
             Self::Verify { .. } | Self::Compare { .. } => verify::DIGEST_MAX.as_secs(),
         })
@@ -207,9 +216,11 @@ fn carry_out(server: &Arc<Server>, order: Order) -> BoxFuture<'_, Result<Value, 
             Order::VerifyPart { backup, first } => {
                 return Ok(json!(backup::parts::verify(server, backup, first).await?));
             }
+            Order::FindBackup { backup } => return Ok(json!(backup::find(server, backup).await?)),
             Order::ScheduleBackups { interval } => {
                 return Ok(json!(backup::set_schedule(server, interval).await?));
             }
+            Order::Recover(step) => return step.carry_out(server).await,
             Order::Stats => return Ok(json!(stats::own(server))),
             Order::Events { since_ms, topology_ms } => {
                 return Ok(json!(stats::own_events(server, since_ms, &topology_ms)));
@@ -217,6 +228,9 @@ fn carry_out(server: &Arc<Server>, order: Order) -> BoxFuture<'_, Result<Value, 
             Order::Commands { visit } => return Ok(guests::run_here(server, visit).await?.into()),
             Order::Settings => return Ok(json!(server.config.show())),
             Order::Finalize => return Ok(json!(level::finalize(server).await?)),
+            Order::SetAside { shard, member, place } => {
+                verify::set_aside(server, shard, member, &place).await;
+            }
             Order::Condemn { place } => {
                 take_out(server, &replica, |marks| marks.diverged = Some(place)).await?;
             }

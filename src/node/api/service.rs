@@ -7,9 +7,9 @@ use bytes::Bytes;
 use proto::node::v1::cluster_client::ClusterClient;
 use proto::node::v1::cluster_server::{Cluster, ClusterServer};
 use proto::node::v1::{
-    AdminReply, AdminRequest, ForwardRequest, JoinReply, JoinRequest, NodeInfo, Nothing,
-    PublishRequest, ReadReply, ReadRequest, Route, StatusReply, StatusRequest, SubscriptionsReply,
-    SubscriptionsRequest,
+    AdminReply, AdminRequest, BacklogRequest, ExportRequest, ForwardRequest, JoinReply,
+    JoinRequest, NodeInfo, Nothing, PublishRequest, ReadReply, ReadRequest, Route, StatusReply,
+    StatusRequest, SubscriptionsReply, SubscriptionsRequest,
 };
 use raft::{MembershipError, Mutant, Node, NodeId, Peers};
 use serde::Serialize;
@@ -19,7 +19,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::{backend, orders};
 use crate::maintenance::verify;
-use crate::membership::changes;
+use crate::membership::{changes, voters};
 use talus_admin::{Action, DigestView, Done, Refusal, refusal::Code};
 use talus_replication::router::{ForwardStream, in_pieces, serve_forward};
 use talus_replication::threads::Place;
@@ -52,6 +52,8 @@ type Answer<T> = Result<Response<T>, Status>;
 impl Cluster for ClusterService {
     type ForwardStream = ForwardStream;
     type MonitorStream = MonitorStream;
+    type ExportStream = talus_server::ExportStream;
+    type BacklogStream = talus_server::BacklogStream;
     type ChangesStream = shards::ChangesStream;
 
     async fn forward(
@@ -75,6 +77,19 @@ impl Cluster for ClusterService {
         shards::serve_changes(&self.server.shards.load(), request.get_ref()).map(Response::new)
     }
 
+    async fn export(
+        &self,
+        request: Request<Streaming<ExportRequest>>,
+    ) -> Answer<Self::ExportStream> {
+        let server = Arc::clone(&self.server);
+        talus_server::serve_export(server, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn backlog(&self, request: Request<BacklogRequest>) -> Answer<Self::BacklogStream> {
+        let server = Arc::clone(&self.server);
+        talus_server::serve_backlog(server, request.into_inner()).await.map(Response::new)
+    }
+
     async fn survey(&self, request: Request<Route>) -> Answer<StatusReply> {
         let shards = self.server.shards.load_full();
         shards.system.broadcast.admit(Some(request.get_ref()))?;
@@ -94,8 +109,10 @@ impl Cluster for ClusterService {
             return Ok(Response::new(refuse("this node belongs to another cluster", false)));
         }
         let info = info.ok_or_else(|| Status::invalid_argument("no addresses"))?;
-        let NodeInfo { resp, rpc, http, .. } = info;
-        let node = Node { resp, rpc, http, replica: is_replica, reserved: false };
+        let NodeInfo { resp, rpc, http, zone, .. } = info;
+        let knows_zones = replica.level() >= talus_commands::COMPATIBILITY_LEVEL;
+        let zone = if knows_zones { zone } else { String::new() };
+        let node = Node { resp, rpc, http, replica: is_replica, zone, ..Node::default() };
         let reserved = known_at(&replica, &node).is_some_and(|(_, member)| member.reserved);
         let reply = match admit(&replica, id, node, level).await {
             Ok(id) => JoinReply { cluster, id, reserved, ..JoinReply::default() },
@@ -181,6 +198,7 @@ async fn administer(server: Arc<Server>, request: AdminRequest) -> Answer<AdminR
     Ok(match request.verb.as_str() {
         DIGEST => answer(verify::digest(&server).await),
         orders::VERB => answer(orders::receive(&server, read(&request.body)?).await),
+        voters::ENLIST => answer(voters::enlist(&server, &read(&request.body)?).await),
         _ => answer(changes::run_here(&server, &read(&request.body)?).await),
     })
 }
@@ -239,7 +257,7 @@ fn known_at(replica: &Replica, node: &Node) -> Option<(NodeId, Node)> {
 }
 
 /// How long the leader may take over a change of membership.
-const CHANGE_MAX: Duration = Duration::from_secs(90);
+pub(crate) const CHANGE_MAX: Duration = Duration::from_secs(90);
 
 /// How long an election is waited for.
 const ELECTION_MAX: Duration = Duration::from_secs(3);
@@ -278,7 +296,7 @@ pub(crate) async fn ask_digest(replica: &Replica) -> Result<DigestView, Refusal>
     call_leader(replica, request, verify::DIGEST_MAX).await
 }
 
-async fn call_leader<T: DeserializeOwned>(
+pub(crate) async fn call_leader<T: DeserializeOwned>(
     replica: &Replica,
     request: AdminRequest,
     limit: Duration,

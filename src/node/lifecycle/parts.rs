@@ -215,6 +215,7 @@ impl Parts {
         let (peers, starts) = (life.peers_file(), life.identity.starts.clone());
         let speakers = Speakers::open(&peers, starts);
         let speakers = speakers.map_err(|error| format!("{}: {error}", peers.display()))?;
+        speakers.expel(&life.identity.marks.expelled);
         let current = keyspace.current();
         self.observers.begin_life();
         // An empty store has no users: anybody could read that password here, or MONITOR the cluster.

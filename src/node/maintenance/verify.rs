@@ -263,7 +263,7 @@ pub(crate) async fn check_rebuild(
     id: NodeId,
 ) -> Result<(), Refusal> {
     match facts.member(id).ok_or(MembershipError::UnknownMember(id))?.state {
-        State::Diverged => crate::shards::operator::check_dispensable(server, id).await,
+        State::Diverged => crate::shards::vacate::check_dispensable(server, id).await,
         State::Unreachable => Err(MembershipError::Silent(id).into()),
         _ => Err(Refusal::new(Code::Conflict, format!("node {id} is not marked as diverged"))
             .help("run `talus cluster verify` to compare the replicas")),

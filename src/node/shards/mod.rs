@@ -6,7 +6,7 @@
 //! |---|---|---|
 //! | each node | runs the replicas that the map gives it, and deletes the others | `host`, by the `rules` |
 //! | the leader of a shard | tells the map how it is, splits it, changes its members | `lead`, by the `rules` |
-//! | the leader of the system shard | chooses the next move | `planner`, by the rules in `balance` |
+//! | the leader of the system shard | chooses the next moves | `planner`, by the rules in `balance` |
 //!
 //! So whatever is cut short is finished by whoever leads next.
 
@@ -17,7 +17,9 @@ mod idle;
 pub mod lead;
 pub(super) mod operator;
 pub mod planner;
+pub(crate) mod report;
 pub mod rules;
+pub(crate) mod vacate;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,6 +43,7 @@ pub(super) fn start(server: &Arc<Server>) {
     tokio::spawn(idle::run(Arc::clone(server)));
     tokio::spawn(lead::run(Arc::clone(server)));
     tokio::spawn(planner::run(Arc::clone(server)));
+    tokio::spawn(planner::load::run(Arc::clone(server)));
     tokio::spawn(talus_server::shards::listen_regularly(Arc::clone(server)));
 }
 

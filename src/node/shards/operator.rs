@@ -12,7 +12,7 @@ use crate::api::backend::facts;
 use talus_admin::shards::{Condition, Reshard, ShardView, ShardsView, SplitPreview};
 use talus_admin::{ClusterFacts, Code, Done, Refusal};
 use talus_commands::{SHARDS_LEVEL, follow};
-use talus_server::shards::map::{Map, Move, Plan, Row};
+use talus_server::shards::map::{Map, Plan, Row};
 use talus_server::shards::survey::Seen;
 use talus_server::shards::tolerance::Placement;
 use talus_server::{Server, Shards};
@@ -28,6 +28,7 @@ pub async fn view(server: &Arc<Server>) -> ShardsView {
     let shards = server.shards.load_full();
     // Without a quorum it is as this node knows it.
     let _ = tokio::time::timeout(Duration::from_secs(1), catch_up(&shards)).await;
+    planner::await_newcomers(&shards).await;
     let (seen, facts) = tokio::join!(shards.survey(), facts(server));
     let map = shards.map();
     let mut views: Vec<_> = map
@@ -39,7 +40,7 @@ pub async fn view(server: &Arc<Server>) -> ShardsView {
         views.push(only_shard(server));
     }
     views.iter_mut().for_each(|view| add_condition(view, &facts));
-    let (Plan { splits, is_balancing, leaving, moving }, config) =
+    let (Plan { splits, is_balancing, leaving, moving, .. }, config) =
         (map.plan.clone(), server.config.config());
     let layout = planner::layout(&shards, &config, &leaving);
     let has_work = !splits.is_empty()
@@ -56,6 +57,7 @@ pub async fn view(server: &Arc<Server>) -> ShardsView {
         is_balancing: is_balancing || config.shards.balance,
         leaving: leaving.into_iter().collect(),
         moving,
+        running: map.plan.moves().collect(),
         lacks_room: moving.is_none() && layout.lacks_room(true),
         awaits_node: moving.is_none() && layout.awaits_node(),
         moves: layout.moves(),
@@ -65,7 +67,7 @@ pub async fn view(server: &Arc<Server>) -> ShardsView {
 fn shard_view(map: &Map, first: u16, row: &Row, seen: Option<&Seen>) -> ShardView {
     let replica = seen.and_then(|seen| seen.replica.as_ref());
     let is_led = replica.is_some_and(|it| it.leads);
-    let doing = match map.plan.moving.filter(|it| it.shard == first) {
+    let doing = match map.plan.move_of(first) {
         _ if !is_led => Some("without a leader".into()),
         _ if map.plan.splits.range(first..row.end).next().is_some() => Some("splitting".into()),
         _ if row.bytes.is_none() => Some("deleting the keys of its neighbour".into()),
@@ -148,11 +150,11 @@ pub async fn reshard(server: &Server, asked: Reshard) -> Result<Done, Refusal> {
             format!("the cluster will have {} shards", firsts(&map, &map.plan).len())
         }
         Reshard::Balance(true) => {
-            "rebalancing started: replicas move one at a time until the nodes hold similar amounts of data".into()
+            "rebalancing started: replicas move until the nodes have similar amounts of data and load".into()
         }
-        Reshard::Balance(false) => "rebalancing paused: only moves that restore a voter or empty a node will start".into(),
+        Reshard::Balance(false) => "rebalancing paused: only moves that restore a voter, correct zones or empty a node will start".into(),
         Reshard::Move(it) => format!("slots from {}: {it}", it.shard),
-        Reshard::CancelMove => "cancelled: no replica moves except to restore a voter or empty a node".into(),
+        Reshard::CancelMove => "cancelled: no replica moves except to restore a voter, correct zones or empty a node".into(),
     };
     Ok(Done { message, id: None, index: None })
 }
@@ -207,8 +209,8 @@ fn change(server: &Server, map: &Map, plan: &mut Plan, asked: Reshard) -> Result
             plan.is_balancing = is_on;
             return Ok(());
         }
-        Reshard::Move(it) => return begin_move(server, map, plan, it),
-        Reshard::CancelMove => return cancel_move(server, plan),
+        Reshard::Move(it) => return planner::manual::begin_move(server, map, plan, it),
+        Reshard::CancelMove => return planner::manual::cancel_moves(server, map, plan),
     };
     if known.len() + new.len() > SHARDS_MAX {
         return Err(Refusal::new(
@@ -224,55 +226,6 @@ fn firsts(map: &Map, plan: &Plan) -> BTreeSet<u16> {
     map.rows.keys().chain(&plan.splits).copied().chain([0]).collect()
 }
 
-fn begin_move(server: &Server, map: &Map, plan: &mut Plan, asked: Move) -> Result<(), Refusal> {
-    let conflict = |text: String| Err(Refusal::new(Code::Conflict, text));
-    let no_shard =
-        || Refusal::new(Code::NotFound, format!("no shard begins at slot {}", asked.shard));
-    let voters = map.rows.get(&asked.shard).ok_or_else(no_shard)?.voting_nodes();
-    let layout = planner::layout(&server.shards.load(), &server.config.config(), &plan.leaving);
-    match (asked.from, asked.to) {
-        (None, _) | (_, None) => {
-            Err(Refusal::new(Code::BadRequest, "a move needs a source node and a target node"))
-        }
-        _ if asked.is_done(&voters) || plan.moving == Some(asked) => Ok(()),
-        _ if plan.moving.is_some() => conflict(
-            "another move is in progress; wait for it or run `talus cluster cancel-move`".into(),
-        ),
-        (Some(from), _) if !voters.contains(&from) => {
-            conflict(format!("node {from} has no replica of that shard"))
-        }
-        (_, Some(to)) if voters.contains(&to) => {
-            conflict(format!("node {to} already has a replica of that shard"))
-        }
-        (_, Some(to)) if !layout.has_room(to, asked.shard) => {
-            conflict(format!("not enough disk space on node {to} for that shard"))
-        }
-        (_, Some(to)) if !layout.allows(&asked) => conflict(format!(
-            "node {to} cannot accept a replica now, or the shard has no leader or no quorum; check `talus cluster status`"
-        )),
-        (_, Some(to)) if planner::has_old_learner(map, &asked) => conflict(format!(
-            "node {to} still has a learner from an earlier move; retry after it is removed"
-        )),
-        _ => {
-            plan.moving = Some(asked);
-            Ok(())
-        }
-    }
-}
-
-fn cancel_move(server: &Server, plan: &mut Plan) -> Result<(), Refusal> {
-    let layout = planner::layout(&server.shards.load(), &server.config.config(), &plan.leaving);
-    if plan.moving.is_some_and(|it| layout.needs(&it)) {
-        return Err(Refusal::new(
-            Code::Conflict,
-            "the shard needs this move, so it would restart if cancelled",
-        )
-        .help("to keep a node that is being removed, run `talus cluster undrain`"));
-    }
-    (plan.moving, plan.is_balancing) = (None, false);
-    Ok(())
-}
-
 /// What knows one log only has to end before the first split.
 pub fn check_splittable(shards: &Shards) -> Result<(), Refusal> {
     let store = shards.system.current.load_full();
@@ -283,10 +236,10 @@ pub fn check_splittable(shards: &Shards) -> Result<(), Refusal> {
         return Ok(());
     } else if level < SHARDS_LEVEL {
         ("a member runs a version that does not support sharding", "upgrade all members")
-    } else if view.has_backlog().unwrap_or(true) {
+    } else if level < talus_commands::COMPATIBILITY_LEVEL && view.has_backlog().unwrap_or(true) {
         (
             "the backlog for Redis replicas and the change feed is enabled",
-            "disable it with TALUS BACKLOG 0",
+            "disable it with TALUS BACKLOG 0, or finalize the upgrade to feature level 5",
         )
     } else {
         return Ok(());

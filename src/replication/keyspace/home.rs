@@ -39,10 +39,10 @@ impl Home {
     pub fn current_dir(&self) -> io::Result<PathBuf> {
         match std::fs::read_to_string(self.dir.join("CURRENT")) {
             Ok(name) if is_store_name(&name) => Ok(self.dir.join(name)),
-            Ok(name) => Err(io::Error::other(format!(
-                "{}: invalid store name: {name:?}",
-                self.dir.join("CURRENT").display()
-            ))),
+            Ok(name) => Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                format!("{}: invalid store name: {name:?}", self.dir.join("CURRENT").display()),
+            )),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(self.dir.join("store-1")),
             Err(error) => Err(error),
         }

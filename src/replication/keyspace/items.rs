@@ -24,6 +24,7 @@ pub(super) fn apply_item(
     budget.begin(txn.steps(), item);
     let done = attempt(txn, |txn| {
         if may_stray {
+            placement::check_level(txn.level(), item)?;
             placement::check_whole(txn.slots(), item)?;
         }
         let done = carry_out(txn, item, users);

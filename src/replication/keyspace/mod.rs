@@ -24,6 +24,8 @@ mod items;
 pub mod level;
 mod observer;
 pub mod placement;
+#[doc(hidden)]
+pub mod recovery;
 mod sessions;
 pub mod shard;
 pub mod split;
@@ -306,7 +308,10 @@ impl Keyspace {
                 }
             };
             let may_stray = is_split && !placement::is_plainly_in(txn.slots(), item);
-            if may_stray && let Err(beyond) = placement::check_address(txn.slots().end, item) {
+            if may_stray
+                && let Err(beyond) = placement::check_address(txn.slots().end, item)
+                && placement::check_level(txn.level(), item).is_ok()
+            {
                 replies.push(Reply::Error(beyond));
                 continue;
             }
@@ -444,6 +449,16 @@ impl StateMachine for Keyspace {
             (self.sessions, self.users, self.is_following) = before;
         }
         Ok(outcomes)
+    }
+
+    /// Damage is recorded in the store, where the node's control loops find it.
+    fn fault_handler(&self, of_node: raft::OnFault) -> raft::OnFault {
+        let current = Arc::downgrade(&self.current);
+        Arc::new(move |fault: &str| {
+            if !current.upgrade().is_some_and(|it| it.load().note_damage(&fault)) {
+                of_node(fault);
+            }
+        })
     }
 
     fn checkpointer(&mut self) -> io::Result<raft::Checkpointer> {

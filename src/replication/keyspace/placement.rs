@@ -90,6 +90,16 @@ pub fn check_address(end: u16, item: &Item) -> Result<(), ReplyError> {
     if is_beyond { Err(ReplyError::Beyond { end }) } else { Ok(()) }
 }
 
+/// Refuses a command that works with shards only from a higher feature level. Such an item is not rerouted.
+pub(super) fn check_level(level: u32, item: &Item) -> Result<(), ReplyError> {
+    match commands_of(item).next() {
+        Some((command, _)) if !item.transaction && command.needs_one_shard_at(level) => {
+            Err(needs_one_shard(&format!("'{}'", command.name)))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Whether all that it names is here.
 ///
 /// # Errors

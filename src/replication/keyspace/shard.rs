@@ -20,12 +20,14 @@ use storage::{Limit, Txn, View};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{level, users};
-use talus_commands::{Merge, Reach, Result, scripting};
+use talus_commands::{COMPATIBILITY_LEVEL, Merge, Reach, Result, scripting};
 
 const NAME: &str = "TALUS.SHARD";
 const GENERATION: &[u8] = b"generation";
 const NOTES: &[u8] = b"note/";
 const COMMON: &[u8] = b"common";
+/// The name under which `COMMON` carries the size of an enabled backlog. It is not stored as a row.
+const BACKLOG_SIZE: &str = "backlog-size";
 
 /// The request that settles a shard which ends at a slot; see [`storage::Store::count_foreign`].
 pub fn settle(end: u16, counts: Vec<u8>) -> Vec<Bytes> {
@@ -103,10 +105,19 @@ impl Common {
         for_each_common_row(view, |name, value| {
             contents.extend([name, value].map(Bytes::copy_from_slice))
         })?;
+        if let Some(backlog) = view.backlog()?.filter(|_| view.level() >= COMPATIBILITY_LEVEL) {
+            contents.extend([Bytes::from(BACKLOG_SIZE), backlog.bytes_max.to_string().into()]);
+        }
         let digest = contents.iter().fold(0, |digest, word| xxh3_64_with_seed(word, digest));
         let head =
             [NAME.into(), "COMMON".into(), index.to_string().into(), digest.to_string().into()];
         Ok(Self { index, digest, request: head.into_iter().chain(contents).collect() })
+    }
+
+    /// The log index of the system shard at which a data shard's copy was taken, or 0.
+    #[doc(hidden)]
+    pub fn index_in(view: &View<'_>) -> storage::Result<u64> {
+        Ok(view.system(COMMON)?.map_or(0, |row| split_version(&row).0))
     }
 
     /// Whether a shard has an earlier and another one.
@@ -124,6 +135,20 @@ impl Common {
 pub(super) fn replace_common(txn: &mut Txn<'_>, common: &Common) -> io::Result<()> {
     txn.delete_system(COMMON);
     apply(txn, &common.request[1..]).map(drop).map_err(|why| io::Error::other(format!("{why:?}")))
+}
+
+/// Gives a recovered system shard the contents of a [`Common::request`].
+pub(super) fn restore_common(txn: &mut Txn<'_>, request: &[Bytes]) -> io::Result<()> {
+    txn.steps().grant(u64::MAX);
+    let contents = request.get(4..).unwrap_or_default();
+    adopt(txn, contents).map_err(|why| io::Error::other(format!("{why:?}")))
+}
+
+/// Ensures that new replicas get generations above `used`.
+pub(super) fn skip_generations(txn: &mut Txn<'_>, used: u16) -> storage::Result<()> {
+    let last = txn.get_system(GENERATION)?.map_or(0, |row| split_version(&row).0);
+    txn.put_system(GENERATION, &last.max(used.into()).to_be_bytes());
+    Ok(())
 }
 
 fn for_each_common_row(view: &View<'_>, mut f: impl FnMut(&[u8], &[u8])) -> storage::Result<()> {
@@ -188,7 +213,18 @@ fn adopt(txn: &mut Txn<'_>, contents: &[Bytes]) -> Result<()> {
     let mut old = Vec::new();
     for_each_common_row(&txn.view(), |name, _| old.push(name.to_vec()))?;
     old.iter().for_each(|name| txn.delete_system(name));
-    rows.as_chunks().0.iter().for_each(|[name, value]| txn.put_system(name, value));
+    let mut backlog_size = 0;
+    for [name, value] in rows.as_chunks::<2>().0 {
+        match name == BACKLOG_SIZE {
+            true => backlog_size = integer(value)?,
+            false => txn.put_system(name, value),
+        }
+    }
+    if txn.level() >= COMPATIBILITY_LEVEL
+        && txn.view().backlog()?.map_or(0, |it| it.bytes_max) != backlog_size
+    {
+        txn.limit_backlog(backlog_size)?;
+    }
     Ok(())
 }
 

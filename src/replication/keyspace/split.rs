@@ -22,7 +22,7 @@ use storage::Store;
 
 use super::{Home, Keyspace, broken, client_sessions, fault, sessions, unless_full};
 use talus_base::identity::Birth;
-use talus_commands::SHARDS_LEVEL;
+use talus_commands::{COMPATIBILITY_LEVEL, SHARDS_LEVEL};
 
 /// No entry that splits is longer.
 const ENTRY_BYTES_MAX: usize = 4;
@@ -72,6 +72,9 @@ impl Keyspace {
         if splits && !(Mutant::TwoShardsServeOneSlot.is_on() && store.is_split()) {
             txn.narrow(slots.start..at);
         }
+        if splits && self.has_backlog {
+            txn.record_split(raft::applied_index(record)?, at..slots.end).map_err(fault)?;
+        }
         store.commit(txn, record.clone()).map_err(fault)?;
         Ok(birth)
     }
@@ -79,7 +82,8 @@ impl Keyspace {
     fn can_split(&self, store: &Store, at: u16) -> bool {
         let slots = store.slots();
         let is_within = if store.is_split() { slots.start < at && at < slots.end } else { at == 0 };
-        let needs_one_log = self.is_following || self.has_backlog;
+        let needs_one_log =
+            self.is_following || (self.has_backlog && store.level() < COMPATIBILITY_LEVEL);
         is_within && store.is_settled() && store.level() >= SHARDS_LEVEL && !needs_one_log
     }
 
@@ -112,6 +116,9 @@ fn fill(parent: &Store, home: &Home, slots: Range<u16>, record: &Bytes) -> io::R
     // A node counts its batches from 1 in each shard.
     sessions::forget_all(&mut txn)?;
     super::uploads::discard_all(&mut txn)?;
+    if txn.view().has_backlog().map_err(fault)? {
+        child.restart_backlog(&mut txn, raft::applied_index(record)?).map_err(unless_full)?;
+    }
     if Mutant::RetryAgainInChild.is_on() {
         sessions::delete_rows(&mut txn, client_sessions::ANSWERS)?;
     }

@@ -138,6 +138,10 @@ impl Broadcast {
                 "the request is addressed to a different node",
             ));
         }
+        if context.system.is_expelled(route.source) {
+            let text = "the cluster was recovered without the sender";
+            return Err(Status::failed_precondition(text));
+        }
         Ok(route)
     }
 

@@ -249,6 +249,11 @@ impl Outbox {
             Verdict::Replies(replies) => self.answer(at, replies),
             Verdict::Forgotten => self.fail(at, &crate::keyspace::forgotten()),
             Verdict::Refused(error) => self.refuse(at, epoch, &error),
+            // No earlier batch is pending, so there is nothing to wait for. A recovery may have lost the last applied one.
+            Verdict::Gap if at == 0 => {
+                self.last_applied = 0;
+                self.send_again(at, epoch, false);
+            }
             Verdict::NotLeader | Verdict::Gap => self.send_again(at, epoch, false),
             Verdict::Unknown => self.send_again(at, epoch, true),
         }

@@ -32,6 +32,9 @@ pub fn serve_forward(
         // The end of the stream or its breaking: the sender sees to what is unanswered.
         while let Ok(Some(request)) = batches.message().await {
             let shard = ShardId(request.route.as_ref().map_or(0, |route| route.shard));
+            if request.route.as_ref().is_some_and(|it| context.system.is_expelled(it.source)) {
+                return;
+            }
             let here = (&context.cluster[..], shard, context.node);
             let Some((sequence, commands)) = check(&request, here) else { return };
             let done = Done::Remote { sequence, answers: answers.clone() };

@@ -181,7 +181,7 @@ async fn count_keys_in(server: &Server, slot: u16) -> Result<Reply, ReplyError> 
         })?;
         Ok(count)
     });
-    Ok(Reply::Integer(count.await))
+    Ok(Reply::Integer(count.await?))
 }
 
 async fn keys_in(server: &Server, slot: u16, count_max: u64) -> Result<Reply, ReplyError> {
@@ -197,7 +197,7 @@ async fn keys_in(server: &Server, slot: u16, count_max: u64) -> Result<Reply, Re
         })?;
         Ok(keys)
     });
-    Ok(Reply::Array(keys.await))
+    Ok(Reply::Array(keys.await?))
 }
 
 /// The only database that clients of clusters know.

@@ -55,7 +55,9 @@ async fn run(stores: Vec<Arc<Store>>, action: impl Fn(&Store) + Clone + Send + '
             action(store);
             Ok(())
         };
-        with_store(store, done).await;
+        if let Err(error) = with_store(store, done).await {
+            return Reply::Error(error);
+        }
     }
     Reply::OK
 }
@@ -88,8 +90,7 @@ async fn delete_matching(
         "pkpatternmatchdel",
         move |view, _| {
             view.select(db);
-            Ok(matching(view, &pattern, count)
-                .unwrap_or_else(|fault| talus_base::fault::fatal(&fault)))
+            matching(view, &pattern, count).map_err(|fault| crate::damage::of_view(view, &fault))
         },
     );
     let keys = found.await?;

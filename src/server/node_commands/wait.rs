@@ -131,7 +131,7 @@ async fn in_all_shards(
 /// How many members besides the leader have what a shard has acknowledged, by the size of its quorum.
 fn sure_to_have(map: &Map, first: u16) -> u64 {
     let told = map.rows.get(&first).map_or(0, |row| row.voters.len());
-    let moved = map.after_move().filter(|(shard, _)| *shard == first);
+    let moved = map.after_moves().find(|(shard, _)| *shard == first);
     moved.map_or(told, |(_, voters)| told.min(voters.len())) as u64 / 2
 }
 

@@ -30,7 +30,8 @@ pub async fn log(
     query: &Query,
 ) -> Result<Logged, ReplyError> {
     let need = |view: &View<'_>| log_need(view, query.command, &query.request);
-    match of_key(replica, query.db, need).await?.map_err(refusal)? {
+    let need = of_key(replica, query.db, need).await?;
+    match crate::damage::guard(&replica.current.load_full(), || need.map_err(refusal))? {
         None => Ok(Logged::Nothing),
         // It must do without a quorum, and compiles the source for itself.
         Some(LogNeed::Keep(_)) if query.consistency == Consistency::Stale => Ok(Logged::Nothing),

@@ -37,6 +37,9 @@ impl Barred {
         if identity.marks.given_up.contains(&identity.cluster().to_string()) {
             return Some(Self::GivenUp);
         }
+        if identity.marks.expelled.contains(&identity.node) {
+            return Some(Self::Removed);
+        }
         let diverged = identity.marks.diverged.clone();
         diverged.map(|place| Self::Diverged { node: identity.node, place })
     }
@@ -65,12 +68,7 @@ impl Barred {
     pub fn help(&self) -> String {
         let again = "start it with --join and an empty --data-dir";
         match self {
-            Self::Removed => {
-                format!(
-                    "to use it again, {again}; if it is unsharded, REPLICAOF NO ONE over loopback \
-                 makes it a standalone cluster instead"
-                )
-            }
+            Self::Removed => format!("to use it again, {again}"),
             Self::Superseded => format!("remove this node from the cluster, then {again}"),
             Self::Diverged { node, .. } => {
                 format!("check its disk and memory, then: talus cluster rebuild {node}")

@@ -155,6 +155,18 @@ impl Replica {
         life.save()
     }
 
+    /// Changes its marks without writing them to disk.
+    #[doc(hidden)]
+    pub fn mark_until_restart(&self, change: impl FnOnce(&mut Marks)) {
+        change(&mut self.life.lock().identity.marks);
+    }
+
+    /// See [`Life::dir`].
+    #[doc(hidden)]
+    pub fn state_dir(&self) -> PathBuf {
+        self.life.lock().dir().into()
+    }
+
     /// Whether this node has founded its cluster, and nobody else has come to it.
     pub fn has_founded(&self) -> bool {
         let is_first = self.life.lock().number() == 1 && self.identity.node <= raft::FOUNDER_MAX;

@@ -61,6 +61,13 @@ impl Shards {
         self.write(&[users::own_item(args)], None).await.swap_remove(0)
     }
 
+    /// Applies a request of the server in the shard that the routing table has for a slot, whatever keys it names.
+    #[doc(hidden)]
+    pub async fn carry_out_at(&self, slot: u16, args: Vec<Bytes>) -> Reply {
+        let (route, item) = (self.route_of(slot), users::own_item(args));
+        self.send(Way::Log(None), &route, from_ref(&item)).await.swap_remove(0)
+    }
+
     /// A reply for each item.
     pub(crate) async fn dispatch(&self, way: Way<'_>, items: &[Item]) -> Vec<Reply> {
         let mut replies = Vec::new();

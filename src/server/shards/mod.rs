@@ -19,8 +19,13 @@ pub mod map;
 mod relay;
 mod remote;
 mod scope;
+mod sources;
+#[doc(hidden)]
+pub mod spread;
 pub mod survey;
 mod table;
+#[doc(hidden)]
+pub mod tolerance;
 mod tracked;
 
 use std::ops::Range;
@@ -57,6 +62,9 @@ pub type Routers = Box<dyn Fn(ShardId) -> Router + Send + Sync>;
 pub struct Shards {
     /// The replica of the system shard.
     pub system: Arc<Replica>,
+    /// The list of local replicas, once their host has started.
+    #[doc(hidden)]
+    pub roster: std::sync::OnceLock<Arc<talus_base::identity::Roster>>,
     system_route: Arc<Route>,
     pub(super) table: ArcSwap<Table>,
     /// Held while routes are added.
@@ -113,6 +121,7 @@ impl Shards {
             system,
             table: ArcSwap::from_pointee(Table::new(Arc::clone(&system_route))),
             system_route,
+            roster: Default::default(),
             routers: Mutex::new(routers),
             rounds: Rounds::default(),
             map,

@@ -91,7 +91,7 @@ const balance = () =>
     title: "Balance the nodes",
     verb: "Start",
     done,
-    text: "Moves replicas one at a time until the nodes are balanced. You can pause between moves.",
+    text: "Moves replicas until the nodes are balanced. You can pause between moves.",
     preview: async () => {
       const state = await ask("GET", "shards");
       if (state.lacks_room) throw { message: "nothing can move", help: "no target node has enough disk space" };
@@ -108,7 +108,7 @@ const pause = () =>
     title: "Pause balancing",
     verb: "Pause",
     done,
-    text: "The current move completes, and no further move starts.",
+    text: "The moves in progress complete, and no further move starts.",
     cli: () => cli("cluster balance --pause"),
     act: () => ask("DELETE", "shards/balance"),
   });
@@ -134,16 +134,16 @@ const cancelMove = () =>
     title: "Cancel the move",
     verb: "Cancel move",
     done,
-    text: "The new replica is deleted unless it has already caught up. Balancing is paused.",
+    text: "All moves except repairs and zone corrections are cancelled. A new replica is deleted unless it has already caught up. Balancing is paused.",
     cli: () => cli("cluster cancel-move"),
     act: () => ask("DELETE", "shards/move"),
   });
 
-function actions(shard, takers, moving) {
+function actions(shard, takers, running) {
   const others = takers.filter((id) => !shard.voters.includes(id));
   const offer = (label, onclick) => button(label, onclick, { class: "link", "aria-label": `${label} ${range(shard)}` });
   return [
-    moving?.shard === shard.first
+    running.some((it) => it.shard === shard.first)
       ? offer("Cancel move", cancelMove)
       : isSplit() && others.length > 0 && offer("Move", () => move(shard, others)),
     shard.first < shard.last && offer("Split", () => splitOne(shard)),
@@ -161,11 +161,11 @@ function bar(all) {
   return h("div.reigns.slots", { role: "img", "aria-label": "The slots by leader, as in the table" }, all.map(part));
 }
 
-function activity({ shards, is_steady, splits, is_balancing, leaving, moving, moves }) {
+function activity({ shards, is_steady, splits, is_balancing, leaving, running, moves }) {
   const all = [
     splits.length > 0 && `${plural(splits.length, "split")} pending`,
     is_balancing && `balancing: ${plural(moves.length, "move")} left`,
-    moving && `slots from ${moving.shard} are moving`,
+    running.length > 0 && `${plural(running.length, "replica")} moving`,
     ...leaving.map((id) => `node ${id} is leaving`),
   ].filter(Boolean);
   const unhealthy = shards.filter((it) => it.condition !== "healthy").length;
@@ -188,7 +188,7 @@ function slots(state, { members }) {
     ["Size", (it) => bytes(it.bytes), "number"],
     ["Requests/s", (it) => rate(it.requests_per_s), "number"],
     ["Activity", (it) => capital(it.doing ?? "–"), "text"],
-    ["Actions", (it) => actions(it, takers, state.moving), "actions"],
+    ["Actions", (it) => actions(it, takers, state.running), "actions"],
   ];
   return card(
     plural(state.shards.length, "shard"),
