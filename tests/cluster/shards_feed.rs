@@ -63,7 +63,7 @@ fn the_feed_continues_an_export_across_splits_and_moves() {
         QUARTERS.iter().for_each(|key| assert!(!node.ask(&["INCR", key]).is_error()));
     };
     export(&cluster.nodes[0]);
-    cluster.nodes[0].expect(&["split", "--shards", "2"], 0, &[]);
+    cluster.nodes[0].expect(&["split", "--shards", "2", "--keep-backlog"], 0, &[]);
     cluster.join(&[ALONE]);
     until("the new node", || {
         cluster.nodes[1].is_ready() && cluster.nodes[1].say("EXISTS a") == "1"
@@ -142,7 +142,7 @@ fn a_node_without_replicas_serves_the_feed() {
 fn a_cursor_does_not_survive_an_unsafe_recovery() {
     let mut cluster = Cluster::start(2);
     assert_eq!(cluster.nodes[0].say("TALUS BACKLOG 1000000"), "OK");
-    cluster.nodes[0].expect(&["split", "--shards", "2"], 0, &[]);
+    cluster.nodes[0].expect(&["split", "--shards", "2", "--keep-backlog"], 0, &[]);
     cluster.assert_equal_digests();
     let request = format!("TALUS CHANGES AFTER {}", Mirror::export(&cluster.nodes[0]).cursor);
     cluster.nodes[1].kill();
@@ -157,7 +157,7 @@ fn a_cursor_does_not_survive_an_unsafe_recovery() {
 }
 
 #[test]
-fn the_first_split_disconnects_redis_replicas() {
+fn only_a_split_with_consent_disconnects_redis_replicas() {
     let cluster = Cluster::start(1);
     let node = &cluster.nodes[0];
     let mut link = BufReader::new(TcpStream::connect(node.address()).unwrap());
@@ -165,8 +165,28 @@ fn the_first_split_disconnects_redis_replicas() {
     link.get_mut().write_all(b"SYNC\r\n").unwrap();
     link.read_until(b'$', &mut Vec::new()).unwrap();
     assert_eq!(node.info("repl_backlog_active"), "1");
-    node.expect(&["split", "--shards", "2"], 0, &[]);
+    node.expect(&["split", "--shards", "2", "--keep-backlog", "--dry-run"], 0, &["Redis replicas"]);
+    node.expect(&["split", "--shards", "2", "--dry-run"], 3, &["--keep-backlog"]);
+    node.expect(&["split", "--shards", "2", "--yes"], 3, &["--keep-backlog"]);
+    node.expect(&["split", "--shards", "2", "--keep-backlog"], 0, &[]);
     link.read_to_end(&mut Vec::new()).unwrap();
+}
+
+#[test]
+fn an_automatic_first_split_waits_until_the_backlog_is_disabled() {
+    let cluster = Cluster::start(1);
+    let node = &cluster.nodes[0];
+    assert_eq!(node.say("TALUS BACKLOG 1000000"), "OK");
+    assert_eq!(node.say("SET a 1"), "OK");
+    // The consent of a rejected request does not carry over.
+    node.expect(&["split", "--at", "16384", "--keep-backlog"], 3, &["between 1 and 16383"]);
+    node.expect(&["split", "--at", "7"], 3, &["--keep-backlog"]);
+    assert_eq!(node.say("CONFIG SET shards.split_bytes 1"), "OK");
+    until("the planner", || node.log().contains("an automatic split is postponed"));
+    assert_eq!(node.get("/v1/shards")["splits"], json!([]));
+    assert_eq!(node.say("SWAPDB 1 2"), "OK");
+    assert_eq!(node.say("TALUS BACKLOG 0"), "OK");
+    until("the split", || node.say("SWAPDB 1 2").contains("with shards"));
 }
 
 #[test]
@@ -175,7 +195,7 @@ fn shards_and_the_backlog_exclude_each_other_at_level_4() {
     let node = &cluster.nodes[0];
     await_level(&cluster, 4);
     assert_eq!(node.say("TALUS BACKLOG 1000000"), "OK");
-    node.expect(&["split", "--shards", "2"], 3, &["backlog"]);
+    node.expect(&["split", "--shards", "2", "--keep-backlog"], 3, &["feature level 5"]);
     assert_eq!(node.say("TALUS BACKLOG 0"), "OK");
     node.expect(&["split", "--shards", "2"], 0, &[]);
     let refusal = |what: &str| format!("ERR {what} is not possible in a cluster with shards");

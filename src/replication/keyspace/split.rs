@@ -18,9 +18,9 @@ use bytes::Bytes;
 use prost::Message;
 use proto::log::v1::Entry;
 use raft::{Committed, Mutant, ShardId, sync_dir};
-use storage::Store;
+use storage::{Store, View};
 
-use super::{Home, Keyspace, broken, client_sessions, fault, sessions, unless_full};
+use super::{Home, Keyspace, broken, client_sessions, fault, sessions, shard, unless_full};
 use talus_base::identity::Birth;
 use talus_commands::{COMPATIBILITY_LEVEL, SHARDS_LEVEL};
 
@@ -28,6 +28,8 @@ use talus_commands::{COMPATIBILITY_LEVEL, SHARDS_LEVEL};
 const ENTRY_BYTES_MAX: usize = 4;
 /// Between two attempts that find no room on the disk.
 const PAUSE: Duration = Duration::from_millis(250);
+/// The note that allows the first split with a backlog. Its version is the log index at which that backlog was enabled.
+const CONSENT: &str = "split-with-backlog";
 
 /// The entry that makes the slots from one on a shard of their own. The system shard splits at 0.
 pub fn entry(at: u16) -> Bytes {
@@ -38,6 +40,24 @@ pub fn entry(at: u16) -> Bytes {
 pub fn slot_in(entry: &Committed) -> Option<u16> {
     let command = entry.command.as_ref().filter(|command| command.len() <= ENTRY_BYTES_MAX)?;
     Entry::decode(&command[..]).ok()?.split_at?.try_into().ok()
+}
+
+/// The request that allows the first split with the current backlog; none if it is unnecessary or unsupported.
+#[doc(hidden)]
+pub fn consent(view: &View<'_>) -> storage::Result<Option<Vec<Bytes>>> {
+    let applies = !view.is_split() && view.level() >= COMPATIBILITY_LEVEL;
+    let backlog = view.backlog()?.filter(|_| applies);
+    Ok(backlog.map(|backlog| shard::note(CONSENT, backlog.since, String::new())))
+}
+
+/// Whether the backlog allows a split. Its consumers rely on a single log, so the first split needs [`consent`].
+#[doc(hidden)]
+pub fn backlog_allows(view: &View<'_>) -> storage::Result<bool> {
+    if view.level() < COMPATIBILITY_LEVEL {
+        return Ok(!view.has_backlog()?);
+    }
+    let Some(backlog) = view.backlog()?.filter(|_| !view.is_split()) else { return Ok(true) };
+    Ok(shard::note_in(view, CONSENT)?.is_some_and(|(since, _)| since == backlog.since))
 }
 
 impl Keyspace {
@@ -66,7 +86,7 @@ impl Keyspace {
         bear: impl FnOnce(&Store, Range<u16>) -> io::Result<T>,
     ) -> io::Result<Option<T>> {
         let store = self.current.load_full();
-        let (slots, splits) = (store.slots(), self.can_split(&store, at));
+        let (slots, splits) = (store.slots(), self.can_split(&store, at).map_err(fault)?);
         let birth = splits.then(|| bear(&store, at..slots.end)).transpose()?;
         let mut txn = store.begin();
         if splits && !(Mutant::TwoShardsServeOneSlot.is_on() && store.is_split()) {
@@ -79,12 +99,12 @@ impl Keyspace {
         Ok(birth)
     }
 
-    fn can_split(&self, store: &Store, at: u16) -> bool {
+    fn can_split(&self, store: &Store, at: u16) -> storage::Result<bool> {
         let slots = store.slots();
         let is_within = if store.is_split() { slots.start < at && at < slots.end } else { at == 0 };
         let needs_one_log =
-            self.is_following || (self.has_backlog && store.level() < COMPATIBILITY_LEVEL);
-        is_within && store.is_settled() && store.level() >= SHARDS_LEVEL && !needs_one_log
+            self.is_following || (self.has_backlog && !backlog_allows(&store.view(0, 0))?);
+        Ok(is_within && store.is_settled() && store.level() >= SHARDS_LEVEL && !needs_one_log)
     }
 
     /// Makes this node's replica of the child, unless it has had one, or has come to the parent only later.

@@ -2,42 +2,79 @@
 
 use bytes::Bytes;
 use proto::Message;
-use proto::log::v1::{Batch, Entry, Item, Request};
+use proto::log::v1::{Batch, Entry};
 use raft::{Committed, StateMachine, detached_record};
 use resp::{Reply, ReplyError};
 use storage::{Options, Shared};
 
 use super::replica::directory;
-use crate::keyspace::{BatchOutcome, Home, Keyspace};
+use crate::keyspace::{BatchOutcome, Home, Keyspace, split, users};
 use talus_commands::{COMPATIBILITY_LEVEL, SHARDS_LEVEL, needs_one_shard};
 
-fn set_size(keyspace: &mut Keyspace, index: u64, level: u32, bytes: &'static str) -> BatchOutcome {
-    let args = ["TALUS", "BACKLOG", bytes].map(Bytes::from).to_vec();
-    let item = Item { requests: vec![Request { args }], ..Item::default() };
-    let batches = vec![Batch { origin: None, items: vec![item] }];
-    let entry = Entry { batches, level, steps_max: 1 << 30, ..Entry::default() };
-    let entry = Committed { index, term: 1, command: Some(entry.encode_to_vec().into()) };
-    keyspace.apply(&[entry], &|_| detached_record(index)).unwrap().remove(0).remove(0)
+/// An unsharded keyspace, with a directory for its child.
+struct Log {
+    keyspace: Keyspace,
+    level: u32,
+    index: u64,
+    dirs: [tempfile::TempDir; 2],
+}
+
+impl Log {
+    fn at(level: u32) -> Self {
+        let dirs = [directory(), directory()];
+        let options = Options { background: false, ..Options::default() };
+        let home = Home::new(dirs[0].path().to_owned(), options, Shared::new(8 << 20));
+        Self { keyspace: Keyspace::open(home).unwrap(), level, index: 0, dirs }
+    }
+
+    #[track_caller]
+    fn expect(&mut self, args: Vec<Bytes>, reply: Reply) {
+        self.index += 1;
+        let (index, level) = (self.index, self.level);
+        let batches = vec![Batch { origin: None, items: vec![users::own_item(args)] }];
+        let entry = Entry { batches, level, steps_max: 1 << 30, ..Entry::default() };
+        let entry = Committed { index, term: 1, command: Some(entry.encode_to_vec().into()) };
+        let outcomes = self.keyspace.apply(&[entry], &|_| detached_record(index)).unwrap();
+        assert_eq!(outcomes[0][0], BatchOutcome::Applied(vec![reply]));
+    }
+
+    fn consent(&self) -> Option<Vec<Bytes>> {
+        split::consent(&self.keyspace.current().load().view(0, 0)).unwrap()
+    }
+
+    fn splits(&mut self) -> bool {
+        self.index += 1;
+        let child = self.dirs[1].path().join("child");
+        self.keyspace.split_into(0, detached_record(self.index), &child).unwrap()
+    }
+}
+
+fn set_size(bytes: &'static str) -> Vec<Bytes> {
+    ["TALUS", "BACKLOG", bytes].map(Bytes::from).to_vec()
 }
 
 #[test]
-fn the_backlog_prevents_a_split_only_below_level_5() {
-    let unsplit = needs_one_shard("'talus|backlog'");
-    for (level, refusal) in
-        [(SHARDS_LEVEL, unsplit), (COMPATIBILITY_LEVEL, ReplyError::Beyond { end: 0 })]
-    {
-        let (dir, other) = (directory(), directory());
-        let options = Options { background: false, ..Options::default() };
-        let home = Home::new(dir.path().to_owned(), options, Shared::new(8 << 20));
-        let (mut keyspace, child) = (Keyspace::open(home).unwrap(), other.path().join("child"));
-        let applied = |reply: Reply| BatchOutcome::Applied(vec![reply]);
-        assert_eq!(set_size(&mut keyspace, 1, level, "1000"), applied(Reply::OK));
-        let has_split = keyspace.split_into(0, detached_record(2), &child).unwrap();
-        assert_eq!(has_split, level == COMPATIBILITY_LEVEL);
-        if !has_split {
-            assert_eq!(set_size(&mut keyspace, 3, level, "0"), applied(Reply::OK));
-            assert!(keyspace.split_into(0, detached_record(4), &child).unwrap());
-        }
-        assert_eq!(set_size(&mut keyspace, 5, level, "1000"), applied(Reply::Error(refusal)));
-    }
+fn the_backlog_and_shards_exclude_each_other_below_level_5() {
+    let mut log = Log::at(SHARDS_LEVEL);
+    log.expect(set_size("1000"), Reply::OK);
+    assert_eq!(log.consent(), None);
+    assert!(!log.splits());
+    log.expect(set_size("0"), Reply::OK);
+    assert!(log.splits());
+    log.expect(set_size("1000"), Reply::Error(needs_one_shard("'talus|backlog'")));
+}
+
+#[test]
+fn the_first_split_needs_consent_for_the_current_backlog() {
+    let mut log = Log::at(COMPATIBILITY_LEVEL);
+    log.expect(set_size("1000"), Reply::OK);
+    assert!(!log.splits());
+    log.expect(log.consent().unwrap(), Reply::Integer(1));
+    log.expect(set_size("0"), Reply::OK);
+    log.expect(set_size("1000"), Reply::OK);
+    assert!(!log.splits(), "the consent was for an earlier backlog");
+    log.expect(log.consent().unwrap(), Reply::Integer(1));
+    log.expect(set_size("2000"), Reply::OK);
+    assert!(log.splits());
+    log.expect(set_size("1000"), Reply::Error(ReplyError::Beyond { end: 0 }));
 }
