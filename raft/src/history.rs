@@ -1,5 +1,6 @@
 //! The log that is applied, for those who keep it elsewhere.
 
+use std::collections::BTreeSet;
 use std::io;
 
 use openraft::storage::{RaftLogReader, RaftLogStorage};
@@ -9,7 +10,21 @@ use crate::consensus::Consensus;
 use crate::convert::entry_size;
 use crate::log::ShardLog;
 use crate::machine::{Committed, StateMachine};
-use crate::types::Types;
+use crate::types::{NodeId, Types};
+
+/// A replica's vote and log at one instant.
+#[doc(hidden)]
+#[derive(Debug, Clone)]
+pub struct Ballot {
+    /// The term and the member that it has voted for. One term can have several leaders in succession.
+    pub vote: (u64, NodeId),
+    /// Whether that member has won the election.
+    pub is_elected: bool,
+    /// The index of the last entry, committed or not.
+    pub last_log: u64,
+    /// The sets of voters of which an election needs a majority.
+    pub voter_sets: Vec<BTreeSet<NodeId>>,
+}
 
 impl<S: StateMachine> Consensus<S> {
     /// The entries after an index that are applied here, until they have about so many bytes. None if this
@@ -39,6 +54,18 @@ impl<S: StateMachine> Consensus<S> {
             entries.extend(piece.into_iter().map(committed));
         }
         Ok(entries)
+    }
+
+    /// Reads the current ballot without waking an idle shard. None if Raft has stopped.
+    #[doc(hidden)]
+    pub async fn ballot(&self) -> Option<Ballot> {
+        let ballot = self.raft().with_raft_state(|state| Ballot {
+            vote: (state.vote_ref().leader_id.term, state.vote_ref().leader_id.node_id),
+            is_elected: state.vote_ref().committed,
+            last_log: state.log_ids.last().map_or(0, |id| id.index),
+            voter_sets: state.membership_state.effective().membership().get_joint_config().clone(),
+        });
+        ballot.await.ok()
     }
 
     /// The index at which the shard was split off or founded, if this replica has all of its log since.

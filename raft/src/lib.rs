@@ -63,6 +63,7 @@ mod worker;
 pub use consensus::{Consensus, LogStore};
 pub use contact::Lost;
 pub use error::{OpenError, SnapshotError, WriteError};
+pub use history::Ballot;
 pub use machine::{Checkpointer, Committed, Records, StateMachine};
 pub use membership::MembershipError;
 pub use mutant::Mutant;

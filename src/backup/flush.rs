@@ -62,6 +62,32 @@ impl Archive {
             previous.map(|it| it.before.now_ms).filter(|it| it + 2 * RETRIES_MS > time_ms);
         Ok(ShardedFlush { index, time_ms, previous_ms, until_ms: time_ms + RETRIES_MS })
     }
+
+    /// Whether the shard applied its copy of a flush up to `index`, at or after `since_ms`.
+    pub(super) async fn has_flushed(
+        &self,
+        flush: ShardedFlush,
+        index: u64,
+        since_ms: u64,
+    ) -> Result<bool> {
+        let mut segments = self.segments().await?;
+        segments.retain(|segment| segment.first <= index);
+        segments.sort_by_key(|segment| segment.last);
+        while let Some(segment) = segments.pop() {
+            let entries = self.entries(segment).await?;
+            for committed in entries.iter().rev().filter(|it| it.index <= index) {
+                let entry = decode(committed);
+                // Entries without requests have no time.
+                if (1..since_ms).contains(&entry.now_ms) {
+                    return Ok(false);
+                }
+                if flush.truncate(self.shard, committed.index, entry).is_some() {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
 }
 
 /// A flush in a sharded cluster. The shards' copies of it share no ID, so they are matched by time.
@@ -82,16 +108,19 @@ impl ShardedFlush {
         self.time_ms.min(self.until_ms)
     }
 
-    /// If an entry has a shard's copy of this flush, returns the requests that precede it.
-    pub fn truncate(self, shard: ShardId, index: u64, entry: Entry) -> Option<Entry> {
-        // The clock of the shard's leader may be behind that of the system shard's leader.
-        let from_ms = match self.previous_ms {
+    /// The earliest time of a copy. The clock of a shard's leader may be behind that of the system shard's leader.
+    pub fn earliest_ms(self) -> u64 {
+        match self.previous_ms {
             Some(previous) => (previous + self.time_ms).div_ceil(2),
             None => self.time_ms.saturating_sub(RETRIES_MS),
-        };
+        }
+    }
+
+    /// If an entry has a shard's copy of this flush, returns the requests that precede it.
+    pub fn truncate(self, shard: ShardId, index: u64, entry: Entry) -> Option<Entry> {
         let found = match shard == ShardId::SYSTEM {
             true if index == self.index => Flush::first_in(index, entry, flushes),
-            false if entry.now_ms >= from_ms => {
+            false if entry.now_ms >= self.earliest_ms() => {
                 Flush::first_in(index, entry, |item| item.is_part && flushes(item))
             }
             _ => None,

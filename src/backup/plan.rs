@@ -224,13 +224,29 @@ impl Repository {
             return Err(no_one_index());
         }
         let flush = archive.sharded_flush(&flush).await?;
-        let base = self.newest_before(Goal::Flush(flush), &backups).await?;
+        let mut base = self.newest_before(Goal::Flush(flush), &backups).await?;
+        while self.is_flushed(&base, flush).await? {
+            backups.retain(|backup| *backup < base.backup);
+            base = self.newest_before(Goal::Flush(flush), &backups).await?;
+        }
         if !consistent {
             return Ok((base, Goal::Flush(flush), None));
         }
         backups.retain(|backup| *backup <= base.backup);
         let (base, until_ms) = self.common_time(flush.time_ms, &backups).await?;
         Ok((base, Goal::Flush(ShardedFlush { until_ms, ..flush }), None))
+    }
+
+    /// Whether a part of a backup was taken after a flush, which clock skew can hide.
+    async fn is_flushed(&self, base: &Base, flush: ShardedFlush) -> Result<bool> {
+        let since_ms = flush.earliest_ms().max(base.backup.time_ms);
+        for part in base.parts.iter().skip(1) {
+            let archive = self.archive(ShardId::from_slot(part.slots.start));
+            if part.time_ms >= since_ms && archive.has_flushed(flush, part.index, since_ms).await? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// The newest backup of which no part is beyond a goal.

@@ -12,8 +12,8 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::plan::{Base, Goal};
 use super::{Error, Part, Repository, Result};
+use talus_base::identity::Seed;
 
-const FILE: &str = "PART";
 /// The weight of a slot in addition to its data, so that small shards are divided by slot count.
 const SLOT_BYTES: u64 = 1 << 10;
 
@@ -36,7 +36,7 @@ impl Portion {
 
     /// Reads the description in a seed directory. A seed with all shards has none.
     pub fn read(seed: &Path) -> io::Result<Option<Self>> {
-        let portion: Self = match std::fs::read(seed.join(FILE)) {
+        let portion: Self = match std::fs::read(seed.join(Seed::PART_FILE)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             text => serde_json::from_slice(&text?)?,
         };
@@ -47,12 +47,12 @@ impl Portion {
     }
 
     pub(super) fn write(&self, seed: &Path) -> io::Result<()> {
-        raft::replace_file(&seed.join(FILE), &serde_json::to_vec(self)?)
+        raft::replace_file(&seed.join(Seed::PART_FILE), &serde_json::to_vec(self)?)
     }
 
     /// Deletes a seed. The description goes first, so that a crash leaves no part with missing stores.
     pub fn remove(seed: &Path) -> io::Result<()> {
-        std::fs::remove_file(seed.join(FILE))?;
+        std::fs::remove_file(seed.join(Seed::PART_FILE))?;
         raft::sync_dir(seed)?;
         std::fs::remove_dir_all(seed)
     }
@@ -121,6 +121,18 @@ fn divide(weights: &[u64], count: usize) -> Vec<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_part_without_the_system_shard_is_not_a_damaged_seed() {
+        let dir = tempfile::tempdir().unwrap();
+        let seed = Seed::begin(dir.path()).unwrap();
+        let portion = Portion { restore: 1, number: 2, starts: vec![0, 8192] };
+        portion.write(&seed.dir()).unwrap();
+        seed.finish().unwrap();
+        let data = talus_base::identity::DataDir::open(dir.path()).unwrap();
+        assert!(data.seed().is_ok());
+        assert_eq!(Portion::read(&data.seed_dir()).unwrap(), Some(portion));
+    }
 
     #[test]
     fn parts_have_similar_sizes_and_none_is_empty() {

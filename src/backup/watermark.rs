@@ -31,7 +31,7 @@ impl Watermark {
 /// The time up to which a shard is complete if it is replayed to `index`, or 0 if that is unknown.
 pub(super) fn complete_ms(all: &[Watermark], shard: ShardId, index: u64) -> u64 {
     let own = all.iter().filter(|it| it.shard() == shard && it.index <= index);
-    // A deposed leader may report a later time, but its successor reports a higher index.
+    // The index decides, because the clock of an earlier leader may have been ahead.
     let own = own.max_by_key(|it| (it.index, it.time_ms));
     let is_of_ancestor = |it: &&Watermark| {
         it.shard() != shard && shard.first_slot().is_some_and(|first| it.slots.contains(&first))

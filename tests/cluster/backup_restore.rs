@@ -15,6 +15,13 @@ fn restore_part(backups: &Backups, name: &str, part: &str, args: &[&str]) -> Pat
     dir.into()
 }
 
+fn await_consistent(backups: &Backups, cluster: &Cluster, words: &str) {
+    until("the watermarks", || {
+        await_archives(cluster);
+        backups.read("verify", &["--consistent"], 0, &[]).contains(words)
+    });
+}
+
 #[track_caller]
 fn assert_refused(dir: PathBuf, args: &[&str], reason: &str) {
     let mut node = Node::new(dir, args);
@@ -92,10 +99,7 @@ fn watermarks_of_idle_shards_decide_the_consistent_time() {
     let node = &cluster.nodes[0];
     backups.create(node);
     assert_eq!(node.say("SET a 1"), "OK");
-    until("the watermarks", || {
-        await_archives(&cluster);
-        backups.read("verify", &["--consistent"], 0, &[]).contains(" 1 keys")
-    });
+    await_consistent(&backups, &cluster, " 1 keys");
     let said = backups.read("verify", &[], 0, &[" 1 keys"]);
     assert!(!said.contains("warning") && !said.contains("as of"), "{said}");
 
@@ -109,6 +113,18 @@ fn watermarks_of_idle_shards_decide_the_consistent_time() {
     backups.read("verify", &[], 0, &[" 2 keys", "different times", "slots 0 to 8191: as of"]);
     let omitted = "slots 8192 to 16383: omitted 1 archived";
     backups.read("verify", &["--consistent"], 0, &[" 1 keys", omitted]);
+}
+
+#[test]
+fn another_voter_confirms_the_watermarks_of_an_idle_shard() {
+    let backups = Backups::new();
+    let cluster = start(&backups, 2, &[]);
+    let node = &cluster.nodes[0];
+    node.expect(&["split", "--shards", "2"], 0, &[]);
+    await_steady(&cluster, 2);
+    backups.create(node);
+    assert_eq!(node.say("SET a 1"), "OK");
+    await_consistent(&backups, &cluster, " 1 keys");
 }
 
 #[test]

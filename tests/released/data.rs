@@ -29,6 +29,22 @@ fn a_sharded_format_5_backup_restores() {
     restore("format-5-shards");
 }
 
+#[test]
+fn a_sharded_format_5_backup_restores_in_parts() {
+    let dir = unpack("format-5-shards");
+    let parts = [1, 2].map(|part| {
+        talus_in(dir.path(), &format!("backup restore backups --part {part}/2 --data-dir r{part}"));
+        dir.path().join(format!("r{part}"))
+    });
+    let mut cluster = Cluster::empty();
+    let setting = "--set=shards.voters=1";
+    cluster.nodes.push(Node::start_in(parts[0].clone(), &[setting]));
+    let address = cluster.nodes[0].address();
+    cluster.nodes.push(Node::start_in(parts[1].clone(), &[setting, "--join", &address]));
+    cluster.wait_for("both parts", |_| parts.iter().all(|it| !it.join("SEED").exists()));
+    check(&cluster, 0);
+}
+
 fn open(archive: &str) {
     let dir = unpack(archive);
     read_write_and_restart(dir.path().join("data"), &["--original-is-gone"]);

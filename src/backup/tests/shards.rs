@@ -121,3 +121,21 @@ async fn each_shard_stops_before_its_own_copy_of_a_flush_despite_clock_skew() {
     world.watermark([(0..0, 5, 9000), (0..8192, 6, 9000), (8192..16384, 7, 9000)]).await;
     assert_eq!(keys(&world.run(last, CONSISTENT).await.1), [2, 0]);
 }
+
+#[tokio::test]
+async fn a_backup_that_ran_during_the_flush_is_skipped_despite_clock_skew() {
+    let world = World::in_halves().await;
+    world.append(SYSTEM, 3, &[write(8000, &["FLUSHALL"])]).await;
+    world.append(LOWER, 4, &[write(7500, &["SET c x"]), write(7900, &["FLUSHALL"])]).await;
+    let (repository, first) = (&world.repository, world.ids().await[0]);
+    let second = BackupId { time_ms: 7000, index: 3, node: 1 };
+    let part = repository.parts(first).await.unwrap().remove(0);
+    for (index, time_ms, expected) in [(5, 7500, second), (6, 7900, first)] {
+        let parts = [(0..0, 3, 1000), (0..8192, index, time_ms), (8192..16384, 4, 1000)]
+            .map(|(slots, index, time_ms)| Part { slots, index, time_ms, ..part.clone() });
+        let manifest = crate::catalog::Manifest::of(parts.into());
+        repository.location.put_json(&repository.name(BACKUPS, second), &manifest).await.unwrap();
+        let plan = repository.plan(Target { before_flush: true, ..Target::default() }).await;
+        assert_eq!(plan.unwrap().backup, expected);
+    }
+}

@@ -26,6 +26,10 @@ const STORE: &str = "store-1";
 pub struct Seed(DataDir);
 
 impl Seed {
+    /// The file that marks a seed as one part of a restore. Only the first part has the system shard.
+    #[doc(hidden)]
+    pub const PART_FILE: &str = "PART";
+
     /// Begins one in a data directory, which is created if need be, and locked.
     ///
     /// # Errors
@@ -103,7 +107,8 @@ impl DataDir {
         if self.path.join(BEGUN).exists() {
             return Err(DataError::Unfinished(self.path.clone()));
         }
-        if whole.exists() && !store.join("CURRENT").exists() {
+        let has_data = store.join("CURRENT").exists() || whole.join(Seed::PART_FILE).exists();
+        if whole.exists() && !has_data {
             return Err(DataError::Damaged(whole));
         }
         Ok(whole.exists().then_some(store))

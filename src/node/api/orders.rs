@@ -69,7 +69,9 @@ pub(crate) enum Order {
     VerifyPart { backup: BackupId, first: u16 },
     /// List the location, and report whether it has this backup.
     FindBackup { backup: BackupId },
-    /// To the leader: set how often one is taken.
+    /// Report the current votes in these shards, which confirm watermarks.
+    Votes { shards: Vec<u32> },
+    /// To the leader: set how often a backup is taken.
     ScheduleBackups { interval: Interval },
     /// Say your numbers.
     Stats,
@@ -95,6 +97,7 @@ impl Order {
             Self::Commands { .. } => guests::TIME_MAX.as_secs() + 1,
             Self::WritePart { .. } | Self::VerifyPart { .. } => backup::parts::PART_MAX.as_secs(),
             Self::FindBackup { .. } => 10,
+            Self::Votes { .. } => 3,
             Self::Recover(step) => step.limit_s(),
             Self::ScheduleBackups { .. } => 45,
             Self::Preflight { .. } | Self::Condemn { .. } | Self::SetAside { .. } => 30,
@@ -217,6 +220,10 @@ fn carry_out(server: &Arc<Server>, order: Order) -> BoxFuture<'_, Result<Value, 
                 return Ok(json!(backup::parts::verify(server, backup, first).await?));
             }
             Order::FindBackup { backup } => return Ok(json!(backup::find(server, backup).await?)),
+            Order::Votes { shards } => {
+                let votes = backup::watermark::votes(server.shards.load_full(), shards).await;
+                return Ok(json!(votes));
+            }
             Order::ScheduleBackups { interval } => {
                 return Ok(json!(backup::set_schedule(server, interval).await?));
             }

@@ -23,11 +23,10 @@ use futures::{StreamExt, stream};
 use raft::{ClusterId, Committed, NodeId, ShardId};
 use tokio::time::{MissedTickBehavior, timeout};
 
-use super::watermark::{Publisher, Sample};
-use talus_backup::{Error, Location, Repository, Result, SEGMENT_BYTES, Span, Watermark};
+use super::watermark::Publisher;
+use talus_backup::{Error, Location, Repository, Result, SEGMENT_BYTES, Span};
 use talus_base::clock::wall_clock_ms;
 use talus_base::identity::Roster;
-use talus_commands::COMPATIBILITY_LEVEL;
 use talus_server::{Replica, Server, Shards};
 
 /// Between two rounds of a leader; the others take part in every other one.
@@ -156,8 +155,6 @@ struct Track {
     misses: u32,
     /// This replica has extended the archive beyond its note.
     owes_note: bool,
-    /// The next watermark, which the archive has not reached yet.
-    sample: Option<Sample>,
     error: Option<Error>,
 }
 
@@ -185,28 +182,19 @@ impl Archiver {
         }
     }
 
-    async fn round(&mut self, server: &Server, shards: &Shards) {
+    async fn round(&mut self, server: &Server, shards: &Arc<Shards>) {
         let archived_ms = server.backups.known.lock().archived_ms;
         let mut visits = self.visits(shards, archived_ms);
         self.look(&mut visits).await;
         if !visits.iter().any(|visit| visit.track.is_foreign()) {
             let due = visits.iter_mut().filter(|visit| visit.due.is_some());
             all(due.map(|visit| visit.archive(&self.repository)).collect()).await;
-            self.publish_watermarks(&shards.system, &mut visits).await;
+            let archived = BTreeMap::from_iter(visits.iter().filter_map(Visit::archived));
+            self.watermarks.advance(&self.repository, shards, &archived).await;
         }
         tell(server, &visits, self.watermarks.error.as_ref());
         self.tracks = visits.into_iter().map(|it| (key_of(&it.replica), it.track)).collect();
         self.rounds += 1;
-    }
-
-    async fn publish_watermarks(&mut self, system: &Replica, visits: &mut [Visit]) {
-        let new: Vec<_> = visits.iter_mut().filter_map(Visit::watermark).collect();
-        // A single log needs none, so an idle unsharded cluster makes no requests.
-        let has_shards = system.current.load().is_split();
-        if has_shards && system.level() >= COMPATIBILITY_LEVEL {
-            let (node, is_idle_turn) = (system.identity.node, self.rounds.is_multiple_of(2));
-            self.watermarks.publish(&self.repository, node, new, is_idle_turn).await;
-        }
     }
 
     /// All replicas, that of the system shard first. One that is new had applied nothing when all was last archived.
@@ -216,7 +204,6 @@ impl Archiver {
         let new = || Track { seen, archived_ms, ..Track::default() };
         let visit = |replica: Arc<Replica>| {
             let mut track = self.tracks.remove(&key_of(&replica)).unwrap_or_else(new);
-            track.sample = track.sample.or_else(|| Sample::of(&replica));
             let (leads, now) = (replica.leads(), (replica.consensus.applied(), now_ms));
             let due = (leads || is_for_all).then(|| track.take_turn(now, leads)).flatten();
             Visit { replica, track, leads, due, has_skipped: false }
@@ -280,12 +267,9 @@ impl Track {
 }
 
 impl Visit {
-    /// Turns the pending sample into a watermark, once the archive has reached it.
-    fn watermark(&mut self) -> Option<Watermark> {
-        let sample = self.track.sample.take()?;
-        let watermark = sample.confirm(&self.replica, self.track.span?.last);
-        self.track.sample = (watermark.is_none() && self.leads).then_some(sample);
-        watermark
+    /// The shard and its last archived index.
+    fn archived(&self) -> Option<(ShardId, u64)> {
+        Some((self.replica.consensus.shard(), self.track.span?.last))
     }
 
     /// Returns whether it has found out how far its archive is.

@@ -16,7 +16,7 @@ use storage::SLOTS;
 use super::parts::{Worker, delegate};
 use crate::api::orders::Order;
 use talus_admin::{Code, Refusal};
-use talus_backup::{BackupId, Draft, Job, Part, Phase, Result, Task};
+use talus_backup::{BackupId, Draft, Error, Job, Part, Phase, Result, Task};
 use talus_base::clock::wall_clock_ms;
 use talus_server::Server;
 
@@ -96,6 +96,12 @@ impl Work {
         let begin = async {
             super::archiver::check_history(repository, &self.server.shards.load_full()).await?;
             let checkpoint = self.own.checkpoint(system).await?;
+            // The backup's time serves as a watermark, but is later than the barrier of the checkpoint.
+            let latest = system.consensus.read_index().await;
+            let latest = latest.map_err(|why| Error::OutOfReach(why.to_string()))?;
+            if latest > checkpoint.index() {
+                super::archiver::catch_up(repository, system, latest).await?;
+            }
             let draft = repository.draft(&checkpoint).await?;
             Ok((draft, repository.write_part(draft, checkpoint, meter).await))
         };

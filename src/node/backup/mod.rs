@@ -12,7 +12,7 @@ mod archiver;
 pub(super) mod job;
 pub(super) mod parts;
 pub(crate) mod restore;
-mod watermark;
+pub(super) mod watermark;
 
 use std::path::Path;
 use std::sync::Arc;
