@@ -9,7 +9,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use resp::ReplyError;
 use storage::{Store, View};
 
+use crate::Replica;
 use talus_base::fault::fatal;
+use talus_base::identity::LastFault;
 
 const UNREADABLE: &str = "cannot read: the replica on this node is damaged; try again";
 
@@ -23,6 +25,15 @@ pub fn contain(store: &Store, fault: &dyn Display) {
     if !store.note_damage(fault) {
         fatal(fault)
     }
+}
+
+/// Stops the node because it cannot read state that it needs. Damage is recorded for the operator.
+pub fn stop_node(replica: &Replica, fault: &dyn Display) -> ! {
+    let cause = fault.to_string();
+    if storage::is_damage(&cause) {
+        fatal(&LastFault::record(&replica.state_dir(), &cause))
+    }
+    fatal(&cause)
 }
 
 /// The error of a read that found damage.

@@ -127,7 +127,10 @@ fn damage_found_by_a_read_by_a_write_or_at_startup_is_repaired_without_a_spare_n
     assert_eq!(flat(&reply), VALUE_BYTES.to_string());
     await_repair(&cluster, &cluster.nodes[2]);
 
-    fs::remove_dir_all(stop(&mut cluster.nodes[2], "shard-1.")).unwrap();
+    // Only the log tells an emptied directory from that of a new replica.
+    let emptied = stop(&mut cluster.nodes[2], "shard-1.");
+    fs::remove_dir_all(&emptied).unwrap();
+    fs::create_dir(&emptied).unwrap();
     cluster.nodes[2].restart();
     await_repair(&cluster, &cluster.nodes[2]);
     until("the value", || reads(&cluster.nodes[2], &value));
@@ -165,6 +168,25 @@ fn the_last_copy_is_kept_and_reopened_by_a_restart() {
     flip(&table);
     node.restart();
     until("the value", || reads(node, &value));
+}
+
+#[test]
+fn level_4_restores_a_store_from_its_snapshot_but_sets_nothing_aside() {
+    let args = ["--set=shards.voters=1", "--set=node.feature_level_max=4"];
+    let mut cluster = Cluster::start_with(1, &args);
+    split(&cluster);
+    let node = &mut cluster.nodes[0];
+    assert_eq!(node.say("SAVE"), "OK");
+    let value = fill(node);
+    fs::remove_dir_all(stop(node, "shard-1.").join("store-1")).unwrap();
+    node.restart();
+    until("the value", || reads(node, &value));
+
+    fs::remove_dir_all(stop(node, "shard-1.")).unwrap();
+    node.spawn();
+    until("the node to exit", || node.has_ended());
+    assert!(doctor(node).contains("shard-1.0: missing"));
+    assert!(!node.dir().join("life-1/QUARANTINE").exists());
 }
 
 #[test]

@@ -13,7 +13,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft::{MembershipError, OpenError, Status, replace_file};
+use raft::{MembershipError, NodeId, OpenError, Status, replace_file};
 use tokio::time::sleep;
 
 use crate::api::service;
@@ -27,6 +27,8 @@ use talus_replication::keyspace::Current;
 use talus_server::{Barred, Replica, Request, Server};
 
 const PERIOD: Duration = Duration::from_millis(100);
+/// The time between two attempts to transfer leadership because of a damaged snapshot.
+const TRANSFER_PERIOD: Duration = Duration::from_secs(10);
 /// How long the node waits for the other members to rebuild it.
 const REBUILD_MAX: Duration = Duration::from_secs(60);
 /// The timeout of one request. The leader completes a rebuild even if its caller is gone.
@@ -40,12 +42,8 @@ const KEPT: &str = "damaged";
 
 /// Whether a replica failed to open because its files are corrupt or missing.
 pub(crate) fn is_damage_at_open(error: &io::Error) -> bool {
-    // openraft's error for a state machine that is older than the start of its log.
-    const STATE_LOST: &str = "Cannot re-apply logs";
-    let text = error.to_string();
     matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidData)
-        || storage::is_damage(&text)
-        || text.contains(STATE_LOST)
+        || storage::is_damage(&error.to_string())
 }
 
 /// Why Raft did not start. If it found damage while replaying the log, its own error only says that applying has stopped.
@@ -66,6 +64,7 @@ pub(crate) async fn watch(server: Arc<Server>) {
     if let Some(fault) = LastFault::read(&server.replica.load().state_dir()) {
         report(&server, format!("{fault}; {}", LastFault::HELP));
     }
+    tokio::spawn(transfer_unusable_leaders(Arc::clone(&server)));
     let (mut seen, mut cleaned_by) = (0, None);
     loop {
         sleep(PERIOD).await;
@@ -80,10 +79,12 @@ pub(crate) async fn watch(server: Arc<Server>) {
             continue;
         }
         let damage = replica.current.load().damage();
-        let in_snapshot = || replica.consensus.snapshot_damage().filter(|_| may_rebuild(&replica));
+        // The store still works then, so the node stays for as long as the quorum needs it.
+        let is_dispensable = || may_rebuild(&replica, |id| replica.consensus.is_present(id));
+        let in_snapshot = || replica.consensus.snapshot_damage().filter(|_| is_dispensable());
         if let Some(cause) = damage.or_else(in_snapshot) {
             let advice = LastFault::record(&replica.state_dir(), &cause);
-            if !may_rebuild(&replica) || !rebuild(&server, &replica, cause).await {
+            if !may_rebuild(&replica, |_| true) || !rebuild(&server, &replica, cause).await {
                 fatal(&advice);
             }
         } else if cleaned_by != Some(replica.identity.node) && replica.consensus.glance(has_joined)
@@ -92,6 +93,23 @@ pub(crate) async fn watch(server: Arc<Server>) {
             let kept = replica.state_dir().join(KEPT);
             if kept.exists() {
                 raft::remove_soon(kept);
+            }
+        }
+    }
+}
+
+/// A leader with a damaged snapshot cannot fill a new replica, and it cannot be replaced while its quorum needs it.
+/// Another voter has to send the snapshot. This applies to data shards too.
+async fn transfer_unusable_leaders(server: Arc<Server>) {
+    loop {
+        sleep(TRANSFER_PERIOD).await;
+        for replica in server.shards.load_full().replicas() {
+            let consensus = &replica.consensus;
+            if let Some(cause) = consensus.snapshot_damage()
+                && consensus.glance(|it| it.is_leader() && it.voters.len() > 1)
+                && consensus.transfer_leader(None).await.is_ok()
+            {
+                tracing::warn!("transferred leadership: {cause}; check this node's disk");
             }
         }
     }
@@ -110,9 +128,9 @@ fn report(server: &Server, text: String) {
     server.telemetry.history.add(Event { time_ms, kind, member, text, topology: None });
 }
 
-fn may_rebuild(replica: &Replica) -> bool {
+fn may_rebuild(replica: &Replica, is_up: impl Fn(NodeId) -> bool) -> bool {
     let status = replica.consensus.status();
-    let others = status.voters.iter().filter(|id| **id != status.node).count();
+    let others = status.voters.iter().filter(|id| **id != status.node && is_up(**id)).count();
     2 * others > status.voters.len()
         && replica.level() >= COMPATIBILITY_LEVEL
         && !replica.current.load().is_split()

@@ -123,13 +123,16 @@ impl ReplicaFactory for Packers {
     }
 }
 
-/// Fails if a replica has lost its store. Opening it would create an empty one and delete the remains.
+/// Fails if a replica has lost its store, because opening it would create an empty one and delete the remains. With a
+/// snapshot that is harmless: Raft restores the store from it and the log.
 fn check_present(home: &Home) -> io::Result<()> {
     let store = home.current_dir()?;
     let Some(dir) = store.parent() else { return Ok(()) };
     let has_run = dir.join("snapshots").try_exists()?;
     let required = if has_run { store.join("CURRENT") } else { dir.to_owned() };
-    if required.try_exists()? {
+    let mut snapshots = std::fs::read_dir(dir.join("snapshots")).into_iter().flatten().flatten();
+    let has_snapshot = snapshots.any(|it| it.path().join("MANIFEST").exists());
+    if required.try_exists()? || (has_snapshot && !store.try_exists()?) {
         return Ok(());
     }
     let text = format!("{}: missing from this node's existing data directory", required.display());

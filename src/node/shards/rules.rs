@@ -75,33 +75,39 @@ pub fn is_removed(map: &Map, shard: ShardId, listed: Listed) -> bool {
     row.is_some_and(|row| row.version > listed.since && !names(row))
 }
 
-/// The number of voters in the row of shard `first` that are neither damaged nor `member`.
-fn healthy_others(map: &Map, first: u16, row: &Row, member: NodeId) -> usize {
+/// The voters of shard `first` that are neither damaged nor `member`.
+fn healthy_others(map: &Map, first: u16, member: NodeId) -> Vec<NodeId> {
     let is_damaged = |id: &NodeId| map.plan.damaged.get(&first).is_some_and(|it| it.contains(id));
-    row.voters.iter().filter(|id| **id != member && !is_damaged(id)).count()
+    let voters = map.rows.get(&first).into_iter().flat_map(|row| &row.voters);
+    voters.copied().filter(|id| *id != member && !is_damaged(id)).collect()
 }
 
-/// Whether a shard lacks a majority of undamaged voters without the voter `member`.
-pub(super) fn is_needed(map: &Map, shard: ShardId, member: NodeId) -> bool {
-    let first = shard.first_slot().unwrap_or(0);
-    map.rows.get(&first).is_some_and(|row| {
-        row.voters.contains(&member)
-            && 2 * healthy_others(map, first, row, member) <= row.voters.len()
-    })
+/// Whether shard `first` lacks a majority of undamaged, reachable voters without the voter `member`.
+pub(super) fn is_needed(
+    map: &Map,
+    first: u16,
+    member: NodeId,
+    is_down: impl Fn(NodeId) -> bool,
+) -> bool {
+    let mut working = healthy_others(map, first, member);
+    working.retain(|id| !is_down(node_of(*id)));
+    let row = map.rows.get(&first);
+    row.is_some_and(|row| row.voters.contains(&member) && 2 * working.len() <= row.voters.len())
 }
 
 /// Whether to open a replica that is set aside, which happens at most once per start. It has its log and its vote, and
-/// checksums keep it from returning wrong data.
-pub(super) fn may_reopen(map: &Map, replica: &SetAside) -> bool {
-    !replica.is_new && !replica.is_diverged && is_needed(map, replica.shard(), replica.member)
+/// checksums keep it from returning wrong data. A shard without a row may never have had a quorum.
+pub(super) fn may_reopen(map: &Map, replica: &SetAside, is_down: impl Fn(NodeId) -> bool) -> bool {
+    let &SetAside { first, member, is_new, is_diverged, .. } = replica;
+    let is_wanted = !map.rows.contains_key(&first) || is_needed(map, first, member, is_down);
+    is_wanted && !is_new && !is_diverged
 }
 
 /// Whether a shard is back to its former number of healthy voters, or to `wanted`, without a replica that was set aside.
 pub(super) fn is_replaced(map: &Map, replica: &SetAside, wanted: usize) -> bool {
     let &SetAside { first, member, since, voters, .. } = replica;
-    let is_complete = |row: &Row| healthy_others(map, first, row, member) >= voters.min(wanted);
     is_removed(map, replica.shard(), Listed { member, since, is_removed: false })
-        && map.rows.get(&first).is_some_and(is_complete)
+        && healthy_others(map, first, member).len() >= voters.min(wanted)
 }
 
 /// The next damaged member that a leader removes. The planner then restores the number of voters.
@@ -264,10 +270,13 @@ mod tests {
     #[test]
     fn a_needed_replica_is_reopened_after_a_restart_unless_it_has_diverged() {
         let needed = map_with(&[1, 2, 3], &[2, 3]);
-        assert!(may_reopen(&needed, &set_aside()));
-        assert!(!may_reopen(&needed, &SetAside { is_new: true, ..set_aside() }));
-        assert!(!may_reopen(&needed, &SetAside { is_diverged: true, ..set_aside() }));
-        assert!(!may_reopen(&map_with(&[1, 2, 3], &[3]), &set_aside()));
+        assert!(may_reopen(&needed, &set_aside(), |_| false));
+        assert!(!may_reopen(&needed, &SetAside { is_new: true, ..set_aside() }, |_| false));
+        assert!(!may_reopen(&needed, &SetAside { is_diverged: true, ..set_aside() }, |_| false));
+        let others_intact = map_with(&[1, member_id(2, 1), 3], &[3]);
+        assert!(!may_reopen(&others_intact, &set_aside(), |_| false));
+        assert!(may_reopen(&others_intact, &set_aside(), |node| node == 2));
+        assert!(may_reopen(&Map::default(), &set_aside(), |_| false));
     }
 
     #[test]

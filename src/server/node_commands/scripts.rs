@@ -111,6 +111,7 @@ impl RunningScripts {
 pub async fn function_stats(server: &Server) -> Result<Reply, ReplyError> {
     let replica = server.replica.load_full();
     barrier(&replica).await?;
-    let usage = of_key(&replica, 0, Usage::of).await?.map_err(refusal)?;
+    let usage = of_key(&replica, 0, Usage::of).await?;
+    let usage = crate::damage::guard(&replica.current.load_full(), || usage.map_err(refusal))?;
     Ok(scripting::stats(usage, server.scripts.oldest_function()))
 }

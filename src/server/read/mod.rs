@@ -315,8 +315,11 @@ pub async fn look_for_item(
 /// # Errors
 /// When there is no leader with a quorum.
 pub async fn item(reader: Reader<'_>, replica: &Replica, item: &Item) -> Result<Reply, ReplyError> {
-    if let Some(reply) = look_for_item(reader, replica, item).await? {
-        return Ok(reply);
+    match look_for_item(reader, replica, item).await? {
+        // As an error, it makes the caller try another replica.
+        Some(Reply::Error(error)) if damage::is_unreadable(&error) => return Err(error),
+        Some(reply) => return Ok(reply),
+        None => {}
     }
     let Reader { server, consistency, touches } = reader;
     let (item, limits) = (item.clone(), RequestLimits::of(&server.config));

@@ -281,8 +281,8 @@ impl Shards {
         if read.0 == applied {
             return;
         }
-        let (map, common) =
-            read_system(&self.system).unwrap_or_else(|fault| talus_base::fault::fatal(&fault));
+        let (map, common) = read_system(&self.system)
+            .unwrap_or_else(|fault| crate::damage::stop_node(&self.system, &fault));
         *read = (applied, Arc::new(common));
         let old = self.map.swap(Arc::new(map));
         for (first, row) in

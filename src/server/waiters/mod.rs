@@ -74,7 +74,7 @@ impl Waiters {
                 };
                 let header = |key: &[u8]| store.view(*db, LOG_TIME).header(key);
                 queues.look_again(*db, |key| {
-                    header(key).unwrap_or_else(|fault| talus_base::fault::fatal(&fault))
+                    crate::damage::checked(store, header(key)).unwrap_or_default()
                 });
             }
         });

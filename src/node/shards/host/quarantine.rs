@@ -12,10 +12,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft::{Mutant, ShardId};
+use raft::{Mutant, NodeId, ShardId};
 
 use super::super::context::{ReplicaFactory, blocking};
-use super::super::{change_plan, rules};
+use super::super::{change_plan, planner, rules};
 use super::Host;
 use crate::maintenance::verify::DIVERGED;
 use talus_base::identity::{LastFault, Listed, Roster, SetAside};
@@ -33,12 +33,20 @@ impl<F: ReplicaFactory> Host<F> {
         self.shards.system.level() >= COMPATIBILITY_LEVEL
     }
 
+    fn is_needed(&self, map: &Map, shard: ShardId, member: NodeId) -> bool {
+        rules::is_needed(map, shard.first_slot().unwrap_or(0), member, |node| self.is_down(node))
+    }
+
+    fn is_down(&self, node: NodeId) -> bool {
+        planner::is_silent(&self.shards, node)
+    }
+
     /// Why an open replica must be set aside, if it must.
     pub(super) fn damage_of(&self, map: &Map, replica: &Replica) -> Option<String> {
         let consensus = &replica.consensus;
         // The store may no longer use a damaged file of its snapshot, so that is no reason for an outage.
         let is_replaceable =
-            || self.can_repair() && !rules::is_needed(map, consensus.shard(), consensus.node());
+            || self.can_repair() && !self.is_needed(map, consensus.shard(), consensus.node());
         let damage = replica.current.load().damage();
         damage.or_else(|| consensus.snapshot_damage().filter(|_| is_replaceable()))
     }
@@ -101,7 +109,7 @@ impl<F: ReplicaFactory> Host<F> {
         let quarantine = &self.roster.quarantine;
         quarantine.add(SetAside { first, member, since, voters, cause, is_diverged, is_new: true });
         self.save_quarantine().await;
-        let next = if rules::is_needed(&map, shard, member) {
+        let next = if self.is_needed(&map, shard, member) {
             "the shard has no quorum without it: see docs/damaged-replica.md"
         } else if quarantine.unfit().contains(&first) {
             "after repeated damage, this node accepts no new copy: check its disk, then restart it"
@@ -142,7 +150,7 @@ impl<F: ReplicaFactory> Host<F> {
                 Some((_, listed)) if rules::is_removed(map, shard, listed) => {
                     jobs.start(shard, Arc::clone(self).retire(shard, listed));
                 }
-                Some(_) if rules::may_reopen(map, &replica) => {
+                Some(_) if rules::may_reopen(map, &replica, |node| self.is_down(node)) => {
                     tracing::warn!(
                         first = replica.first,
                         "reopening a damaged replica because its shard has no quorum without it"
@@ -171,11 +179,7 @@ impl<F: ReplicaFactory> Host<F> {
     }
 
     fn is_replaced(&self, map: &Map, replica: &SetAside) -> bool {
-        let nodes = self
-            .shards
-            .system
-            .consensus
-            .glance(|status| status.members.values().filter(|node| !node.replica).count());
+        let nodes = self.shards.system.consensus.glance(planner::hosts).len();
         let wanted = self.live.now().shards.voters as usize;
         nodes > 0 && rules::is_replaced(map, replica, wanted.min(nodes))
     }

@@ -84,7 +84,8 @@ fn machine(bytes: u64) -> [Field; 2] {
 /// Lua itself holds nothing between two scripts.
 fn scripts(facts: &Facts<'_>) -> Vec<Field> {
     let store = facts.replica.current.load();
-    let kept = scripting::Usage::of(&store.view(0, 0)).map_err(refusal).unwrap_or_default();
+    let usage = scripting::Usage::of(&store.view(0, 0));
+    let kept = crate::damage::guard(&store, || usage.map_err(refusal)).unwrap_or_default();
     let mut fields = Vec::new();
     for (name, value, is_size) in [
         ("used_memory_lua", 0, true),

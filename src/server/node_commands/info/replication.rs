@@ -21,8 +21,8 @@ pub(super) fn fields(facts: &Facts<'_>) -> Vec<Field> {
 }
 
 fn backlog(facts: &Facts<'_>) -> [Field; 7] {
-    let backlog = facts.replica.current.load().backlog();
-    let backlog = backlog.unwrap_or_else(|fault| talus_base::fault::fatal(&fault));
+    let store = facts.replica.current.load();
+    let backlog = crate::damage::checked(&store, store.backlog()).unwrap_or_default();
     let id =
         backlog.as_ref().map_or_else(|| "0".repeat(40), |it| stream_id(&facts.place.cluster, it));
     let is_on = u64::from(backlog.is_some());
