@@ -18,7 +18,7 @@ use crate::record::Applied;
 use crate::types::{LogId, Membership, Node, NodeId, SnapshotMeta, StoredMembership, Vote};
 
 /// The sender of those messages. No member has this ID.
-const NO_MEMBER: NodeId = 0;
+pub(crate) const NO_MEMBER: NodeId = 0;
 
 /// The end of a replica's log, including entries that are not known to be committed.
 #[derive(Debug, Clone)]
@@ -130,7 +130,7 @@ fn failed(error: impl std::fmt::Display) -> io::Error {
 mod tests {
     use super::*;
     use crate::options::Options;
-    use crate::tests::support::Disk;
+    use crate::tests::support::{Disk, eventually};
     use crate::types::{Entry, Payload, member_id};
 
     #[tokio::test]
@@ -154,6 +154,8 @@ mod tests {
 
         consensus.commit_log().await.expect("committed");
         assert_eq!(consensus.applied(), 5);
+        eventually("the new term", || consensus.status().term == 4).await;
+        assert_eq!(consensus.status().leader, None);
         assert!(append(Vec::new()).await.expect("it runs").is_err());
     }
 

@@ -1,6 +1,7 @@
 //! Recovery of individual shards that have lost their quorum.
 
 use super::backup::Backups;
+use super::backup_archives::await_archives;
 use super::backup_shards::start;
 use super::shards::{await_steady, await_votes, play, replicas_in, with_a_bystander};
 use super::shards_faults::with_a_spare;
@@ -104,6 +105,29 @@ fn an_interrupted_recovery_of_the_system_shard_and_from_a_backup_is_repeated() {
     backups.create(&cluster.nodes[0]);
     drop(cluster);
     await_reply(&backups.found("restored", &[]).nodes[0], "MGET a b c d", "1 2 2 2");
+}
+
+#[test]
+fn an_outdated_survivor_supplies_a_missed_child_unless_the_newer_archive_is_chosen() {
+    let backups = Backups::new();
+    let mut cluster = with_a_spare(&["--backup-location", &backups.location]);
+    assert_eq!(cluster.nodes[0].say("MSET a 1 b 1 c 1"), "OK");
+    backups.create(&cluster.nodes[0]);
+    play(&mut cluster.nodes[2].client().unwrap(), "MGET a b c → 1 1 1 \n SAVE → OK");
+    cluster.nodes[2].kill();
+    cluster.wait_for("the split", |it| it.nodes[3].cli(&["split", "--at", "4096"]).0 == 0);
+    await_reply(&cluster.nodes[3], "MSET a 2 b 2 c 2", "OK");
+    await_archives(&cluster);
+    cluster.nodes[..2].iter_mut().for_each(Node::kill);
+    cluster.nodes[2].restart();
+
+    let node = &cluster.nodes[3];
+    until("the preview", || {
+        let preview = node.cli(&["recover"]).1;
+        preview.contains("missed the split") && preview.contains("--from-backup 8192 loses less")
+    });
+    node.expect(&["recover", "--unsafe", "--from-backup", "8192"], 0, &["from backup"]);
+    play(&mut node.client().unwrap(), "MGET a b c → 2 1 1 \n DBSIZE → 3 \n INCR c → 2");
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
+use std::time::Duration;
 
 use raft::{NodeId, ShardId};
 use serde::{Deserialize, Serialize};
@@ -11,13 +12,17 @@ use crate::shards::rules;
 use talus_base::identity::Roster;
 use talus_server::{Replica, Shards};
 
+/// A node counts as reachable for this long after its last probe reply. An expulsion is permanent, so one dropped
+/// connection must not cause it.
+const SILENCE_MIN: Duration = Duration::from_secs(3);
+
 /// The state of one node.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Inventory {
     pub system: Contents,
     /// The members of the system shard, according to this node's log.
     pub members: BTreeSet<NodeId>,
-    /// The members that answer this node's probes.
+    /// The members that have recently answered this node's probes, or that it has had no time to probe.
     pub reachable: BTreeSet<NodeId>,
     pub expelled: BTreeSet<NodeId>,
     /// The latest replica that this node has or had of each data shard, by first slot.
@@ -73,9 +78,13 @@ impl Inventory {
         let replicas = data_replicas(shards, roster).await;
         let (system, consensus) = (contents_of(&shards.system).await?, &shards.system.consensus);
         let members = BTreeSet::from_iter(consensus.status().members.into_keys());
+        let is_reachable = |id: &NodeId| {
+            consensus.may_be_present(*id)
+                || consensus.silence_of(*id).is_some_and(|it| it < SILENCE_MIN)
+        };
         Ok(Self {
             system,
-            reachable: members.iter().copied().filter(|id| consensus.is_present(*id)).collect(),
+            reachable: members.iter().copied().filter(is_reachable).collect(),
             members,
             expelled: shards.system.marked().marks.expelled,
             replicas,

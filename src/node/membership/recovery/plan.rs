@@ -84,9 +84,8 @@ impl Survey {
             let node = node.or_else(|| self.place(first, &mut spare));
             repairs.extend(node.map(|node| Repair { slots, node, source, used: self.used(first) }));
         }
-        let survives = |node: NodeId| self.survivors.contains_key(&node);
-        let system = self.best_system().map(|(id, it)| (id, it.system.clone()));
-        let system = system.filter(|(_, it)| !is_majority(&it.voter_sets, survives));
+        let system = self.best_system().filter(|_| !self.has_system_quorum());
+        let system = system.map(|(id, it)| (id, it.system.clone()));
         Plan { lost: self.lost(), system, repairs }
     }
 
@@ -145,9 +144,14 @@ impl Survey {
         all.max_by_key(|(id, it)| (it.slots.start, it.last, !self.survivors[id].is_read_replica))
     }
 
+    fn has_system_quorum(&self) -> bool {
+        let logs = self.survivors.iter().map(|(id, it)| (*id, &it.system));
+        can_elect(&logs.collect(), |node| self.survivors.contains_key(&node))
+    }
+
     fn has_quorum(&self, first: u16) -> bool {
-        let best = self.best_replica(first).filter(|(_, it)| it.slots.start == first);
-        best.is_some_and(|(_, it)| is_majority(&it.voter_sets, |id| self.can_vote(first, id)))
+        let logs = self.holders(first).filter_map(|(_, it)| Some((it.member, it.contents()?)));
+        can_elect(&logs.collect(), |member| self.can_vote(first, member))
     }
 
     fn can_vote(&self, first: u16, member: NodeId) -> bool {
@@ -186,6 +190,14 @@ impl Survey {
     }
 }
 
-fn is_majority(voter_sets: &[BTreeSet<NodeId>], can_vote: impl Fn(NodeId) -> bool) -> bool {
-    voter_sets.iter().all(|set| 2 * set.iter().filter(|id| can_vote(**id)).count() > set.len())
+/// Whether any member can win an election. Each campaigns with the voters in its own log, so a membership that only a
+/// learner has received decides nothing.
+fn can_elect(logs: &BTreeMap<NodeId, &Contents>, can_vote: impl Fn(NodeId) -> bool) -> bool {
+    logs.iter().any(|(member, own)| {
+        let grants =
+            |id: NodeId| can_vote(id) && logs.get(&id).is_none_or(|it| it.last <= own.last);
+        let wins =
+            |set: &BTreeSet<NodeId>| 2 * set.iter().filter(|id| grants(**id)).count() > set.len();
+        own.voter_sets.iter().any(|set| set.contains(member)) && own.voter_sets.iter().all(wins)
+    })
 }

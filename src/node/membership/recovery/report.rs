@@ -1,14 +1,19 @@
 //! Describes what the recovery of shards gives up.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use raft::NodeId;
+use tokio::time::{Instant, timeout_at};
 
 use super::inventory::Contents;
 use super::plan::{Plan, Repair, Source};
 use talus_admin::{Code, Refusal};
-use talus_backup::time_text;
+use talus_backup::{RangeExtent, time_text};
 use talus_server::Server;
+
+/// The total time for comparing replicas with the log archive, whose location may be down too.
+const COMPARE_MAX: Duration = Duration::from_secs(10);
 
 /// One list item for each loss. Fails if a shard needs a backup that is not available.
 pub(super) async fn losses(server: &Arc<Server>, plan: &Plan) -> Result<String, Refusal> {
@@ -20,10 +25,15 @@ pub(super) async fn losses(server: &Arc<Server>, plan: &Plan) -> Result<String, 
             best.last.index
         ));
     }
+    let deadline = Instant::now() + COMPARE_MAX;
     for repair in &plan.repairs {
         let (first, last) = (repair.slots.start, repair.slots.end - 1);
+        let advice = timeout_at(deadline, advise_backup(server, repair)).await;
+        let advice = advice.ok().flatten().unwrap_or_default();
         match lost_writes(server, repair).await {
-            Ok(writes) => lines.push(format!("shard {first} (slots {first}-{last}): {writes}")),
+            Ok(writes) => {
+                lines.push(format!("shard {first} (slots {first}-{last}): {writes}{advice}"))
+            }
             Err(why) => unavailable.push((first.to_string(), why)),
         }
     }
@@ -53,6 +63,23 @@ pub(super) async fn losses(server: &Arc<Server>, plan: &Plan) -> Result<String, 
     Ok(lines.iter().map(|line| format!("\n - {line}")).collect())
 }
 
+/// Recommends the backup if it has entries that the chosen replica lacks.
+async fn advise_backup(server: &Server, repair: &Repair) -> Option<String> {
+    let (Source::Replica(kept) | Source::Ancestor(kept)) = &repair.source else { return None };
+    let extent = backup_extent(server, repair).await.ok()?;
+    (extent.index > kept.last.index).then(|| {
+        format!(
+            "; --from-backup {} loses less, because the log archive reaches index {}",
+            repair.slots.start, extent.index
+        )
+    })
+}
+
+async fn backup_extent(server: &Server, repair: &Repair) -> Result<RangeExtent, String> {
+    let repository = crate::backup::repository(server).map_err(|why| why.message)?.failing_fast();
+    repository.range_extent(repair.slots.clone()).await.map_err(|why| why.to_string())
+}
+
 async fn lost_writes(server: &Arc<Server>, repair: &Repair) -> Result<String, String> {
     let node = repair.node;
     Ok(match &repair.source {
@@ -65,16 +92,13 @@ async fn lost_writes(server: &Arc<Server>, repair: &Repair) -> Result<String, St
         ),
         Source::Ancestor(Contents { slots, time_ms, .. }) => format!(
             "every write after {}, even if it was acknowledged; it continues from shard {} on node \
-             {node}, which missed the split (--from-backup {} may lose less)",
+             {node}, which missed the split",
             time_text(*time_ms),
-            slots.start,
-            repair.slots.start
+            slots.start
         ),
         Source::Empty => format!("all of its keys; it starts empty on node {node}"),
         Source::Backup => {
-            let repository = crate::backup::repository(server).map_err(|why| why.message)?;
-            let extent = repository.range_extent(repair.slots.clone()).await;
-            let extent = extent.map_err(|why| why.to_string())?;
+            let extent = backup_extent(server, repair).await?;
             format!(
                 "every write after log index {}, even if it was acknowledged; node {node} restores \
                  it from backup {} and the log archive, which is complete until {}{}",

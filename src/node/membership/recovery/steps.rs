@@ -261,9 +261,13 @@ async fn ensure_replica(
                 return Ok(replica);
             }
             None if !is_leaving => {
-                let roster = Arc::clone(roster);
+                let (roster, system) = (Arc::clone(roster), Arc::clone(&shards.system));
                 let create = move || -> io::Result<()> {
-                    damaged.map_or(Ok(()), |it| roster.remove(shard, it))?;
+                    if let Some(damaged) = damaged {
+                        roster.remove(shard, damaged)?;
+                        // If this fails, the next start drops the log.
+                        let _ = system.wal.forget(Roster::log_of(shard, damaged.member));
+                    }
                     roster.bear(shard, member, since, |_| Ok(())).map(drop)
                 };
                 spawn_blocking(create).await??;

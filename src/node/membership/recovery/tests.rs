@@ -88,6 +88,28 @@ fn a_quorum_needs_usable_replicas_in_both_sets_of_a_joint_membership() {
 }
 
 #[test]
+fn a_membership_that_only_a_learner_has_decides_nothing() {
+    let logs = |index, sets: &[[NodeId; 3]]| Contents {
+        voter_sets: sets.iter().map(|set| BTreeSet::from(*set)).collect(),
+        ..contents(0..SLOTS, (1, index), &[])
+    };
+    let (good, bad) = ([1, 2, 4], [1, 4, 5]);
+    for (voter, learner, is_lost) in [
+        (logs(8, &[bad, good]), logs(9, &[good]), true),
+        (logs(8, &[good]), logs(9, &[good, bad]), false),
+    ] {
+        let mut survey = survivors(3);
+        for (id, log) in [(1, &voter), (2, &voter), (3, &learner)] {
+            survey.fill(id, log.clone());
+            survey.node(id).system = log.clone();
+        }
+        let plan = survey.plan(&Recovery::default());
+        assert_eq!(plan.repairs.first().map(|it| it.node), is_lost.then_some(3));
+        assert_eq!(plan.system.map(|(node, _)| node), is_lost.then_some(3));
+    }
+}
+
+#[test]
 fn every_slot_gets_a_source_after_missed_splits() {
     let (mut survey, parent) = (survivors(3), contents(0..200, (1, 9), &[1, 4, 5]));
     survey.fill(1, parent.clone());
