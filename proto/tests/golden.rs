@@ -70,6 +70,19 @@ fn batch() -> log::Batch {
 }
 
 #[test]
+fn zones() {
+    let info = node::NodeInfo { zone: "a".into(), standby: true, ..Default::default() };
+    check("node.NodeInfo-zone", info);
+    let reply = node::ProbeReply {
+        zone: Some("a".into()),
+        is_outside_leader_zone: true,
+        is_joining: true,
+        ..Default::default()
+    };
+    check("node.ProbeReply-zone", reply);
+}
+
+#[test]
 fn the_log() {
     check("log.Request", request());
     check("log.Watch", watch());

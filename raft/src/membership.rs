@@ -93,7 +93,7 @@ impl<S: StateMachine> Consensus<S> {
         self.exclusively(move |inner| async move { inner.remove(id, force).await }).await
     }
 
-    /// Removes `old` and gives its vote to `new`, in one change.
+    /// Removes `old` and gives its vote, or its place as a standby, to `new`, in one change.
     pub async fn replace(&self, old: NodeId, new: NodeId, force: bool) -> Result<()> {
         self.detached(move |inner| async move {
             inner.check_voter(old)?;
@@ -317,12 +317,9 @@ impl<S: StateMachine> Inner<S> {
         self.check_voter(old)?;
         check_candidate(&metrics, new, force)?;
         let before = voters(&metrics);
-        let removal = match before.contains(&old) {
-            true => ChangeMembers::RemoveVoters([old].into()),
-            false if old == new => return Err(MembershipError::NotVoter(old)),
-            false if before.len() >= VOTERS_MAX => return Err(MembershipError::TooManyVoters),
-            false => ChangeMembers::RemoveNodes([old].into()),
-        };
+        if !before.contains(&old) {
+            return self.replace_standby(&metrics, old, new).await;
+        }
         if !force {
             let kept = before.iter().copied().filter(|voter| *voter != old);
             let after = kept.chain([new]).collect();
@@ -330,7 +327,10 @@ impl<S: StateMachine> Inner<S> {
             self.check_quorum(&change, &before, &after).await?;
         }
         self.leave_first(old).await?;
-        let swap = ChangeMembers::Batch(vec![ChangeMembers::AddVoterIds([new].into()), removal]);
+        let swap = ChangeMembers::Batch(vec![
+            ChangeMembers::AddVoterIds([new].into()),
+            ChangeMembers::RemoveVoters([old].into()),
+        ]);
         self.change(&metrics.membership_config, ending_standby(&metrics, new, swap), false).await
     }
 

@@ -40,6 +40,10 @@ fn await_voting_zones(nodes: &[Node], expected: &str) {
     until(&format!("voters in {expected}"), || nodes.iter().all(agrees));
 }
 
+fn outlast_the_repair_delay() {
+    std::thread::sleep(std::time::Duration::from_secs(13));
+}
+
 /// Kills the first two nodes under load, and checks that writes continue and that none is lost.
 fn lose_first_zone(cluster: &mut Cluster) {
     let load = Load::start(&cluster.addresses()[2..], "z");
@@ -96,7 +100,7 @@ fn leaders_of_all_shards_prefer_a_zone_and_leave_it_when_it_fails() {
 
 #[test]
 fn a_standby_replaces_a_lost_voter_unless_an_operator_has_demoted_it() {
-    let repair = "--set=shards.repair_after_s=1";
+    let repair = "--set=shards.repair_after_s=10";
     let mut cluster = start(&["a", "a", "b", "c"], &[repair]);
     cluster.join(&["--zone=r", "--replica", repair]);
     await_voting_zones(&cluster.nodes, "abc");
@@ -110,18 +114,16 @@ fn a_standby_replaces_a_lost_voter_unless_an_operator_has_demoted_it() {
     await_voting_zones(&cluster.nodes, "abc");
     cluster.nodes[3].kill();
     cluster.await_leader();
-    settle();
-    settle();
+    outlast_the_repair_delay();
     await_voting_zones(&cluster.nodes[..3], "abc");
 }
 
 #[test]
 fn without_zones_a_lost_voter_is_demoted_only_in_a_sharded_cluster() {
-    let mut cluster = Cluster::start_with(4, &["--set=shards.repair_after_s=1"]);
+    let mut cluster = Cluster::start_with(4, &["--set=shards.repair_after_s=10"]);
     let voters = |it: &Cluster| members(&it.nodes[0]).into_iter().filter(votes).count();
     cluster.nodes[3].kill();
-    settle();
-    settle();
+    outlast_the_repair_delay();
     assert_eq!(voters(&cluster), 4);
 
     cluster.nodes[3].restart();
@@ -132,6 +134,32 @@ fn without_zones_a_lost_voter_is_demoted_only_in_a_sharded_cluster() {
     cluster.wait_for("the demotion", |it| voters(it) == 3);
     cluster.nodes[3].restart();
     cluster.wait_for("the vote to return", |it| voters(it) == 4);
+}
+
+#[test]
+fn an_empty_node_does_not_displace_a_standby_that_a_shard_needs() {
+    let one_voter = "--set=shards.voters=1";
+    let mut cluster = Cluster::start_with(1, &["--zone=a", "--shards=2", one_voter]);
+    super::shards::await_steady(&cluster, 2);
+    assert_eq!(cluster.nodes[0].say("SET b kept"), "OK");
+    for zone in ["--zone=b", "--zone=c"] {
+        cluster.join(&[zone, one_voter]);
+    }
+    await_voting_zones(&cluster.nodes, "abc");
+    cluster.join(&["--zone=a", one_voter]);
+    cluster.wait_for("the new member", |it| it.members() == 4);
+    let id = cluster.id(3).to_string();
+    let moving = ["move", "0", "--from", "1", "--to", &id];
+    cluster.wait_for("the move", |it| it.nodes[0].cli(&moving).0 == 0);
+
+    let unmounted = cluster.dir().join("unmounted");
+    let standby = &mut cluster.nodes[3];
+    standby.kill();
+    std::fs::rename(standby.dir(), &unmounted).unwrap();
+    standby.spawn();
+    until("the refusal", || standby.log().contains(&format!("no majority without node {id}")));
+    let standby = cluster.nodes.remove(3).move_to(unmounted, &["--zone=a", one_voter]);
+    until("the data", || standby.say("GET b") == "kept");
 }
 
 #[test]

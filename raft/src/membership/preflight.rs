@@ -35,7 +35,8 @@ impl<S: StateMachine> Inner<S> {
         let before = voters(&metrics);
         let mut after = before.clone();
         after.retain(|id| Some(*id) != goes);
-        after.extend(comes);
+        // The successor of a standby gets no vote.
+        after.extend(comes.filter(|_| goes.is_none_or(|id| before.contains(&id))));
         match after.len() {
             0 => return Err(MembershipError::LastVoter(self.node())),
             voters if voters > VOTERS_MAX => return Err(MembershipError::TooManyVoters),

@@ -61,6 +61,23 @@ impl<S: StateMachine> Consensus<S> {
 }
 
 impl<S: StateMachine> Inner<S> {
+    /// Removes the standby `old` and makes the learner `new` a standby. The voters do not change.
+    pub(super) async fn replace_standby(
+        &self,
+        metrics: &Metrics<S>,
+        old: NodeId,
+        new: NodeId,
+    ) -> Result<()> {
+        if old == new {
+            return Err(MembershipError::NotVoter(old));
+        }
+        let changes = vec![
+            ChangeMembers::SetNodes(flagged(metrics, &[new].into(), true)),
+            ChangeMembers::RemoveNodes([old].into()),
+        ];
+        self.change(&metrics.membership_config, ChangeMembers::Batch(changes), false).await
+    }
+
     async fn reassign_votes(&self, index: u64, after: BTreeSet<NodeId>) -> Result<()> {
         let metrics = self.leading()?;
         if metrics.membership_config.log_id().map_or(0, |id| id.index) != index {

@@ -57,6 +57,7 @@ pub(crate) struct Probes {
     priority: AtomicU32,
     zones: zones::Zones,
     is_drained: AtomicBool,
+    is_stopping: AtomicBool,
     is_joining: AtomicBool,
     /// In how many rounds a voter was present since this node was last probed.
     rounds_unasked: AtomicU64,
@@ -131,6 +132,7 @@ impl Probes {
             priority: priority::DEFAULT.into(),
             zones: zones::Zones::default(),
             is_drained: false.into(),
+            is_stopping: false.into(),
             is_joining: false.into(),
             rounds_unasked: 0.into(),
             samples: Mutex::default(),
@@ -393,7 +395,7 @@ impl<S: StateMachine> Consensus<S> {
             applied: Some(self.applied()),
             lacks_snapshot: self.0.snapshots.current().is_none(),
             is_log_slow: self.0.is_log_slow(),
-            is_drained: self.is_drained(self.node()),
+            is_drained: probes.is_drained.load(Ordering::Relaxed),
             is_joining: self.is_joining(self.node()),
             busy: self.busy_leaderships().iter().map(|shard| shard.0).collect(),
         })

@@ -99,9 +99,19 @@ impl<S: StateMachine> Consensus<S> {
     /// What the node of a member has told of that last.
     pub fn is_drained(&self, id: NodeId) -> bool {
         match node_of(id) == node_of(self.node()) {
-            true => self.probes().is_drained.load(Ordering::Relaxed),
+            true => {
+                self.probes().is_drained.load(Ordering::Relaxed)
+                    || self.probes().is_stopping.load(Ordering::Relaxed)
+            }
             false => self.probes().samples.lock().get(&node_of(id)).is_some_and(|it| it.is_drained),
         }
+    }
+
+    /// Makes this node act as drained during a shutdown. Other nodes see only its priority, because they would postpone
+    /// the repair of a drained node.
+    #[doc(hidden)]
+    pub fn set_stopping(&self, is_stopping: bool) {
+        self.probes().is_stopping.store(is_stopping, Ordering::Relaxed);
     }
 
     /// The voter that should lead instead of the leader: it is there, has room, and comes first by priority and zone.

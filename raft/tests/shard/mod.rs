@@ -5,4 +5,5 @@ mod late_replies;
 mod membership;
 mod snapshot;
 mod stall;
+mod standby;
 pub mod support;

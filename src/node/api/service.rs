@@ -19,7 +19,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::{backend, orders};
 use crate::maintenance::verify;
-use crate::membership::{changes, voters};
+use crate::membership::{changes, join, voters};
 use talus_admin::{Action, DigestView, Done, Refusal, refusal::Code};
 use talus_replication::router::{ForwardStream, in_pieces, serve_forward};
 use talus_replication::threads::Place;
@@ -113,6 +113,9 @@ impl Cluster for ClusterService {
         let knows_zones = replica.level() >= talus_commands::COMPATIBILITY_LEVEL;
         let zone = if knows_zones { zone } else { String::new() };
         let node = Node { resp, rpc, http, replica: is_replica, zone, ..Node::default() };
+        if let Err(why) = join::check_displacement(&self.server, id, &node.rpc).await {
+            return Ok(Response::new(refuse(&why, true)));
+        }
         let reserved = known_at(&replica, &node).is_some_and(|(_, member)| member.reserved);
         let reply = match admit(&replica, id, node, level).await {
             Ok(id) => JoinReply { cluster, id, reserved, ..JoinReply::default() },

@@ -18,6 +18,7 @@ use tonic::{Code, Status};
 use super::addresses::is_own;
 use super::voters::ENLIST;
 use crate::api::service::{CHANGE_MAX, action, call, call_leader, silent_leader};
+use crate::shards::vacate::check_dispensable;
 use talus_admin::{Action, Done};
 use talus_base::identity::Identity;
 use talus_base::members::{ANSWER_MAX, Caller, JoinError, Member, Members, ask_members};
@@ -176,6 +177,26 @@ impl<'a> Joiner<'a> {
         };
         JoinRequest { info: Some(info), cluster, replica, id, level: feature_level() }
     }
+}
+
+/// On the leader: refuses the new node `id` if it would displace a learner at its address that a data shard needs. That
+/// learner's disk may only be unmounted, and its removal cannot be undone.
+pub(crate) async fn check_displacement(
+    server: &Server,
+    id: NodeId,
+    rpc: &str,
+) -> Result<(), String> {
+    let status = server.replica.load().consensus.status();
+    let holder = status.members.iter().find(|(_, node)| node.rpc == rpc).map(|(id, _)| *id);
+    let Some(holder) = holder.filter(|it| *it != id && status.learners.contains(it)) else {
+        return Ok(());
+    };
+    check_dispensable(server, holder).await.map_err(|why| {
+        format!(
+            "address {rpc} belongs to node {holder}: {}; start that node with its data, start the other voters, or run `talus cluster recover`",
+            why.message
+        )
+    })
 }
 
 /// Why a call has not passed the gate of the other node, or this node's own look at that.

@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use raft::{MembershipError, NodeId, Status, VOTERS_MAX};
 
 use super::changes;
+use crate::shards::planner::{repair_delay, repair_in};
 use choice::{Candidate, Condition, choose};
 use talus_admin::{Action, Done, Refusal};
 use talus_commands::COMPATIBILITY_LEVEL;
@@ -25,8 +26,6 @@ pub(crate) const ENLIST: &str = "enlist";
 const PERIOD: Duration = Duration::from_millis(250);
 /// The pause after a change that failed.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// Multiplies the repair delay of a node that was drained before it stopped.
-const DRAINED_DELAY_FACTOR: u32 = 6;
 
 /// When this node first found each unreachable voter missing.
 type Absences = BTreeMap<NodeId, Instant>;
@@ -126,10 +125,14 @@ fn candidates<'a>(
     absences: &Absences,
 ) -> Vec<Candidate<'a>> {
     let (consensus, map) = (&system.consensus, server.shards.load().map());
-    let delay = server.config.now().shards.repair_after_s.duration();
+    let config = server.config.config();
     let condition = |id: NodeId| {
         let is_drained = consensus.is_drained(id);
-        let delay = delay.saturating_mul(if is_drained { DRAINED_DELAY_FACTOR } else { 1 });
+        // The downtime in the plan survives restarts, but only a sharded cluster records it.
+        let is_overdue = |since: &Instant| match repair_in(&map.plan, &config, id) {
+            Some(remaining) => remaining.is_zero(),
+            None => repair_delay(&config, is_drained).is_some_and(|it| since.elapsed() >= it),
+        };
         let matched = status.replication.get(&id).copied().unwrap_or(0);
         let is_ready = consensus.is_present(id)
             && !is_drained
@@ -137,7 +140,7 @@ fn candidates<'a>(
             && consensus.spare_bytes_of(id) != Some(0)
             && (id == status.node || matched >= status.membership_index.max(status.purged));
         match absences.get(&id) {
-            Some(since) if !delay.is_zero() && since.elapsed() >= delay => Condition::Lost,
+            Some(since) if is_overdue(since) => Condition::Lost,
             _ if is_ready => Condition::Ready,
             _ => Condition::Unready,
         }

@@ -12,9 +12,9 @@ use raft::{NodeId, Status, VOTERS_MAX, node_of};
 
 use super::balance::{self, Layout, Nodes, Policy};
 use super::operator::{SHARDS_MAX, check_splittable};
-use super::{Context, PERIOD, change_plan};
+use super::{Context, PERIOD, backlog, change_plan};
 use absence::Downtime;
-pub use absence::repair_in;
+pub(crate) use absence::{repair_delay, repair_in};
 use talus_base::clock::now;
 use talus_base::config::Config;
 use talus_commands::COMPATIBILITY_LEVEL;
@@ -66,7 +66,8 @@ fn layout_for(shards: &Shards, config: &Config, map: &Map, plan: &Plan) -> Layou
     let consensus = &shards.system.consensus;
     let status = consensus.status();
     // A joining node counts before it has its vote, so that the plan does not change when it gets one.
-    let joining = candidates(&status).filter(|id| consensus.is_joining(*id));
+    let is_full = has_full_plan(shards);
+    let joining = candidates(&status).filter(|id| is_full && consensus.is_joining(*id));
     let hosts = &(&hosts(&status) | &BTreeSet::from_iter(joining)) - &plan.leaving;
     // A node that was removed by force is still among the voters of its shards.
     let mut unreachable = BTreeSet::from_iter(map.rows.values().flat_map(Row::voting_nodes));
@@ -88,7 +89,7 @@ fn layout_for(shards: &Shards, config: &Config, map: &Map, plan: &Plan) -> Layou
     let policy = Policy {
         voters: config.shards.voters as usize,
         corrects_zones: config.shards.repair_after_s.0 > 0,
-        moves_per_node: has_full_plan(shards).then_some(config.shards.moves_per_node as usize),
+        moves_per_node: is_full.then_some(config.shards.moves_per_node as usize),
     };
     Layout::of(&map.rows, plan, nodes, policy)
 }
@@ -143,6 +144,7 @@ pub fn revise(shards: &Shards, config: &Config, mut plan: Plan) -> Plan {
     let map = shards.map();
     let is_member = |id: NodeId| shards.system.consensus.glance(|it| it.members.contains_key(&id));
     plan.leaving.retain(|node| is_member(*node));
+    load::divide_at_splits(&mut plan, &map);
     let layout = layout_for(shards, config, &map, &plan);
     prune_damage(&mut plan, &map, layout.wanted_voters(), is_member);
     // Nothing waits for a shard that is down, or is being copied.
@@ -151,10 +153,12 @@ pub fn revise(shards: &Shards, config: &Config, mut plan: Plan) -> Plan {
     plan.splits.retain(|slot| !map.rows.contains_key(slot));
     if !is_splitting(&plan) {
         let room = SHARDS_MAX.saturating_sub(map.rows.len() + plan.splits.len());
-        let unasked = unasked_splits(shards, &map, config).into_iter();
-        plan.splits.extend(unasked.filter(|slot| layout.is_up(*slot)).take(room));
+        let unasked = unasked_splits(shards, &map, config);
+        if !unasked.is_empty() && backlog::admit_automatic_split(shards) {
+            plan.splits.extend(unasked.into_iter().filter(|slot| layout.is_up(*slot)).take(room));
+        }
     }
-    if !plan.splits.is_empty() && check_splittable(shards).is_err() {
+    if !plan.splits.is_empty() && check_splittable(shards, backlog::allows_split(shards)).is_err() {
         plan.splits.clear();
     }
     // The first nodes of a restore would otherwise receive copies that belong on the later ones.

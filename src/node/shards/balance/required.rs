@@ -18,9 +18,12 @@ impl Layout {
         self.is_repair(it) || (self.policy.corrects_zones && self.crowding_change(it).is_lt())
     }
 
-    /// Whether a zone correction would undo a move.
+    /// Whether a zone correction would undo a move. An unreachable source cannot take its replica back.
     pub fn would_revert(&self, it: &Move) -> bool {
-        self.policy.corrects_zones && !self.is_repair(it) && self.crowding_change(it).is_gt()
+        self.policy.corrects_zones
+            && it.from.is_some_and(|node| !self.nodes.unreachable.contains(&node))
+            && !self.is_repair(it)
+            && self.crowding_change(it).is_gt()
     }
 
     /// The first slots of the shards that break the zone rule. Lost nodes do not count as alternatives.
@@ -34,8 +37,9 @@ impl Layout {
 
     /// Whether a move adds a missing voter, removes a departing one, or has already given its target a vote.
     pub(super) fn is_repair(&self, it: &Move) -> bool {
-        let votes = |node| self.shards.get(&it.shard).is_some_and(|it| it.voters.contains(&node));
-        it.from.is_none_or(|node| self.departs(node)) || it.to.is_some_and(votes)
+        let votes =
+            |node: NodeId| self.shards.get(&it.shard).is_some_and(|it| it.voters.contains(&node));
+        it.from.is_none_or(|node| self.departs(node) || !votes(node)) || it.to.is_some_and(votes)
     }
 
     /// Compares the number of other voters in the target's zone with that in the source's zone.

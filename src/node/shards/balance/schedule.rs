@@ -144,11 +144,12 @@ impl Layout {
             .is_some_and(|(shard, to)| shard.learners.contains(&to))
     }
 
-    /// The running moves that are unfinished, possible, and not in the way of a repair of their own shard.
+    /// The running moves that are unfinished, possible, compatible with the zone rule, and not in the way of a repair of their own shard.
     fn continuing(&self) -> Vec<Move> {
         let continues = |it: &Move| {
             self.allows(it)
                 && !it.is_done(&self.shards[&it.shard].voters)
+                && !self.would_revert(it)
                 && (self.is_repair(it) || self.repair(it.shard, &|_| false).is_none())
         };
         self.running.iter().copied().filter(continues).collect()

@@ -192,6 +192,23 @@ fn zones_are_corrected_unless_repair_is_off() {
 }
 
 #[test]
+fn a_repair_into_a_crowded_zone_is_cancelled_when_the_lost_node_returns() {
+    let mut world = World::new(1, &[1, 2, 3], &[1, 2, 3, 4]).in_zones("abca").lost(&[3]);
+    assert_eq!(world.schedule(false), [swap(0, 3, 4)]);
+    let mut world = world.lost(&[]);
+    assert_eq!(world.clone().unreachable(&[3]).schedule(false), [swap(0, 3, 4)]);
+    assert!(world.schedule(false).is_empty());
+}
+
+#[test]
+fn a_move_continues_after_its_damaged_source_is_removed() {
+    let mut world = World::new(1, &[1, 2], &[1, 2, 3, 4]);
+    world.plan.damaged.insert(0, [3].into());
+    world.plan.set_moves([swap(0, 3, 4)]);
+    assert_eq!(world.schedule(false), [swap(0, 3, 4)]);
+}
+
+#[test]
 fn a_surplus_voter_is_removed_if_the_quorum_depends_on_its_zone() {
     let world = World::new(1, &[1, 2, 3, 4], &[1, 2, 3, 4]).in_zones("aabc");
     assert_eq!((world.layout().misplaced(), world.next()), (vec![0], Some((Some(2), None))));

@@ -21,8 +21,14 @@ const RECORD_EVERY_S: u64 = 10;
 
 /// The time until the replicas of a node are rebuilt elsewhere, which is zero once they are due. `None` if the node is not
 /// recorded as unreachable or repair is off.
-pub fn repair_in(plan: &Plan, config: &Config, node: NodeId) -> Option<Duration> {
+pub(crate) fn repair_in(plan: &Plan, config: &Config, node: NodeId) -> Option<Duration> {
     remaining_s(*plan.absent.get(&node)?, config.shards.repair_after_s.0).map(Duration::from_secs)
+}
+
+/// How long a node must be unreachable to count as lost. `None` if repair is off.
+pub(crate) fn repair_delay(config: &Config, was_drained: bool) -> Option<Duration> {
+    let absence = Absence { seconds: 0, was_drained };
+    remaining_s(absence, config.shards.repair_after_s.0).map(Duration::from_secs)
 }
 
 pub(super) fn is_lost(plan: &Plan, config: &Config, node: NodeId) -> bool {

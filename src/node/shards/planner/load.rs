@@ -4,9 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use storage::SLOTS;
+
 use super::has_full_plan;
 use crate::shards::change_plan;
 use talus_server::Server;
+use talus_server::shards::map::{Map, Plan};
 
 /// The longest interval between two samples, in seconds.
 const INTERVAL_MAX_S: u64 = 10;
@@ -20,13 +23,16 @@ type Rates = BTreeMap<u16, u64>;
 
 /// Samples the rates while this node leads the system shard, and records their means once per window.
 pub async fn run(server: Arc<Server>) {
-    let (mut sums, mut samples) = (Rates::new(), 0_u64);
+    let (mut sums, mut samples, mut shard_count) = (Rates::new(), 0_u64, 0);
     loop {
         let window_s = server.config.config().shards.load_window_s.0;
         let interval_s = (window_s / SAMPLES).clamp(1, INTERVAL_MAX_S);
         tokio::time::sleep(Duration::from_secs(interval_s)).await;
         let shards = server.shards.load_full();
-        if !shards.system.leads() || !has_full_plan(&shards) {
+        // Samples from before a split would credit the parent with the requests of its child.
+        let count = shards.map().rows.len();
+        let has_split = std::mem::replace(&mut shard_count, count) != count;
+        if has_split || !shards.system.leads() || !has_full_plan(&shards) {
             (sums, samples) = (Rates::new(), 0);
             continue;
         }
@@ -54,8 +60,22 @@ pub async fn run(server: Arc<Server>) {
     }
 }
 
+/// For each planned split whose child is now in the map, divides the parent's rate by slots until the next measurement.
+pub(super) fn divide_at_splits(plan: &mut Plan, map: &Map) {
+    let Plan { splits, load, .. } = plan;
+    for child in splits.iter().copied().filter(|slot| map.rows.contains_key(slot)) {
+        let Some((parent, _)) = map.rows.range(..child).next_back() else { continue };
+        let Some(rate) = load.get_mut(parent) else { continue };
+        let mut later = map.rows.range(child..).map(|(first, _)| *first);
+        let end = later.find(|first| !splits.contains(first)).unwrap_or(SLOTS);
+        let share = *rate * u64::from(end - child) / u64::from(end - *parent);
+        *rate -= share;
+        load.extend((share > 0).then_some((child, share)));
+    }
+}
+
 /// The rates to record. Small changes are ignored, so that noise moves no replica.
-pub fn updated(recorded: &Rates, measured: &Rates) -> Rates {
+fn updated(recorded: &Rates, measured: &Rates) -> Rates {
     let update = |(first, new): (&u16, &u64)| {
         let old = recorded.get(first).copied().unwrap_or(0);
         let rate =
@@ -68,6 +88,16 @@ pub fn updated(recorded: &Rates, measured: &Rates) -> Rates {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_split_divides_the_rate_among_the_shards_that_exist() {
+        let rows = [0_u16, 1024, 4096, 8192].map(|first| (first, Default::default()));
+        let map = Map { rows: BTreeMap::from(rows), ..Map::default() };
+        let load = Rates::from([(0, 800), (8192, 50)]);
+        let mut plan = Plan { splits: [1024, 4096, 12288].into(), load, ..Plan::default() };
+        divide_at_splits(&mut plan, &map);
+        assert_eq!(plan.load, Rates::from([(0, 100), (1024, 300), (4096, 400), (8192, 50)]));
+    }
 
     #[test]
     fn only_significant_changes_are_recorded() {
