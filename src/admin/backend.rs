@@ -57,8 +57,12 @@ pub trait AdminBackend: Send + Sync + 'static {
 
     /// Changes what is to become of them.
     fn reshard(&self, asked: Reshard) -> Answer<'_, Done>;
+    /// The same, where `keep_backlog` allows the first split while the change backlog is enabled.
+    fn reshard_with(&self, asked: Reshard, _keep_backlog: bool) -> Answer<'_, Done> {
+        self.reshard(asked)
+    }
     /// What a split would do, or why it would be refused. Nothing changes.
-    fn preview_split(&self, _asked: Reshard) -> Answer<'_, SplitPreview> {
+    fn preview_split(&self, _asked: Reshard, _keep_backlog: bool) -> Answer<'_, SplitPreview> {
         Box::pin(async { Err(Refusal::new(Code::Conflict, "this backend cannot preview splits")) })
     }
 
@@ -477,9 +481,10 @@ pub struct ClusterFacts {
     pub level: u32,
     /// See `ClusterView`.
     pub commit_p99_us: Option<u64>,
-    /// The voter sets of the system shard: one, or two while its membership changes.
+    /// The voter sets of all shards: that of the system shard, or two while its membership changes, followed by the
+    /// distinct sets of the data shards.
     pub voter_sets: Vec<Vec<u64>>,
-    /// The data shards.
+    /// Details of the data shards, which may be omitted. `replace_shards` keeps `voter_sets` consistent with them.
     pub shards: Vec<Placement>,
     /// See `ClusterView`.
     pub shards_short_of_voters: usize,
@@ -498,7 +503,20 @@ impl ClusterFacts {
     /// The fault tolerance if only the members count that are `there`.
     #[doc(hidden)]
     pub fn tolerance(&self, there: impl Fn(&MemberView) -> bool) -> Tolerance {
-        Tolerance::of(&self.voter_sets, &self.shards, |id| self.member(*id).is_some_and(&there))
+        Tolerance::of(self.other_sets(), &self.shards, |id| self.member(*id).is_some_and(&there))
+    }
+
+    /// Replaces the data shards and their entries in `voter_sets`. Returns the previous shards.
+    #[doc(hidden)]
+    pub fn replace_shards(&mut self, shards: Vec<Placement>) -> Vec<Placement> {
+        self.voter_sets = [self.other_sets().to_vec(), Placement::voter_sets(&shards)].concat();
+        std::mem::replace(&mut self.shards, shards)
+    }
+
+    /// The voter sets that `shards` does not describe. A node's own facts leave only those of the system shard.
+    fn other_sets(&self) -> &[Vec<u64>] {
+        let (all, described) = (self.voter_sets.as_slice(), Placement::voter_sets(&self.shards));
+        all.strip_suffix(described.as_slice()).filter(|rest| !rest.is_empty()).unwrap_or(all)
     }
 
     /// A member, if there is one with this id.
@@ -553,6 +571,7 @@ fn health(quorum: &Quorum, shards: Option<&ShardSummary>, facts: &ClusterFacts) 
         Health::NoQuorum
     } else if facts.members.iter().all(healthy)
         && shards.is_none_or(|it| it.under_replicated.is_empty() && it.misplaced.is_empty())
+        && !super::health::has_crowded_votes(&facts.members)
         && facts.shards_short_of_voters == 0
         && !is_log_time_ahead(&facts.warnings)
     {

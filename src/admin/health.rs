@@ -1,9 +1,24 @@
 //! Words a cluster's health and the advice for its members and shards, for `health`, `status` and the alerts.
 
+use std::collections::{BTreeMap, BTreeSet};
+
+use talus_server::shards::spread::breaks_zone_rule;
 use talus_server::shards::tolerance::{ShardSummary, named};
 
 use super::alerts::{Finding, is_log_time_ahead};
-use super::backend::{ClusterView, Health, MemberView, Quorum, State};
+use super::backend::{ClusterView, Health, MemberView, Quorum, Role, State};
+
+const CROWDED_VOTES: &str = "the cluster's voters are not spread evenly over the zones";
+
+/// Whether a healthy standby would spread the voters of the system shard more evenly over the zones.
+pub(crate) fn has_crowded_votes(members: &[MemberView]) -> bool {
+    let zones: BTreeMap<u64, String> =
+        members.iter().filter_map(|it| Some((it.id, it.zone.clone()?))).collect();
+    let voters = members.iter().filter(|it| matches!(it.role, Role::Leader | Role::Voter));
+    let voters = BTreeSet::from_iter(voters.map(|it| it.id));
+    let standbys = members.iter().filter(|it| it.standby && it.state == State::Healthy);
+    breaks_zone_rule(&voters, &BTreeSet::from_iter(standbys.map(|it| it.id)), &zones)
+}
 
 impl ClusterView {
     /// The cluster's health in one line.
@@ -42,8 +57,10 @@ impl ClusterView {
             format!("damaged replicas on {}", named("node", &damaged))
         } else if short > 0 {
             format!("{short} of the shards short of voters")
-        } else {
+        } else if misplaced > 0 {
             format!("{misplaced} of the shards not spread over the zones")
+        } else {
+            CROWDED_VOTES.into()
         }
     }
 
@@ -86,10 +103,15 @@ impl ClusterView {
         })
     }
 
-    /// One finding for each kind of problem that data shards have.
+    /// One finding for each kind of problem that shards have.
     #[doc(hidden)]
     pub fn shard_findings(&self) -> Vec<Finding> {
-        let Some(shards) = &self.shards else { return Vec::new() };
+        let crowded = has_crowded_votes(&self.members).then(|| {
+            let mend =
+                "wait for the votes to be reassigned, which needs free disk space on the standbys";
+            Finding::warning("zones", CROWDED_VOTES, Some(mend.into()))
+        });
+        let Some(shards) = &self.shards else { return Vec::from_iter(crowded) };
         let list = |what: &str, firsts: &[u16]| {
             (!firsts.is_empty()).then(|| format!("{what}: {}", named("shard", firsts)))
         };
@@ -110,7 +132,7 @@ impl ClusterView {
                 "check that node's disk and log, and follow the repair: talus cluster shards",
             ))
         });
-        findings.into_iter().chain(damaged).flatten().collect()
+        findings.into_iter().chain(damaged).flatten().chain(crowded).collect()
     }
 }
 
@@ -127,7 +149,9 @@ mod tests {
         let state = |id: u64| if down.contains(&id) { State::Unreachable } else { State::Healthy };
         let shard = |first, voters| Placement { first, voters, wanted: 3, ..Placement::default() };
         let shards = vec![shard(0, vec![1, 2, 3]), shard(8192, vec![3, 4, 5])];
-        ClusterFacts { shards, ..facts(&[1, 2, 3, 4, 5].map(state)) }
+        let mut facts = facts(&[1, 2, 3, 4, 5].map(state));
+        facts.replace_shards(shards);
+        facts
     }
 
     fn advice(facts: ClusterFacts) -> String {
@@ -139,6 +163,30 @@ mod tests {
         assert!(advice(sharded(&[5])).contains("talus cluster remove 5"));
         let lost = advice(sharded(&[4, 5]));
         assert!(lost.contains("start nodes 4, 5") && !lost.contains("remove"), "{lost}");
+    }
+
+    #[test]
+    fn voter_sets_cover_the_data_shards_with_or_without_their_details() {
+        let detailed = sharded(&[5]);
+        assert_eq!(detailed.voter_sets, [vec![1, 2, 3, 4, 5], vec![1, 2, 3], vec![3, 4, 5]]);
+        let plain = ClusterFacts { shards: Vec::new(), ..detailed };
+        let removal = Preflight::of(&Action::Remove { id: 5, force: false }, plain, String::new());
+        assert_eq!((removal.before.spare, removal.after.spare), (0, 1));
+    }
+
+    #[test]
+    fn crowded_system_voters_degrade_the_cluster() {
+        let mut facts =
+            ClusterFacts { voter_sets: vec![vec![1, 2, 3]], ..facts(&[State::Healthy; 4]) };
+        for (member, zone) in facts.members.iter_mut().zip(["a", "a", "b", "c"]) {
+            member.zone = Some(zone.into());
+        }
+        facts.members[3].role = Role::Learner;
+        assert_eq!(ClusterView::from(facts.clone()).health, Health::Healthy);
+        facts.members[3].standby = true;
+        let line = ClusterView::from(facts.clone()).sentence();
+        assert_eq!(line, format!("degraded: {CROWDED_VOTES}, can lose 1"));
+        assert!(advice(facts).contains("reassigned"));
     }
 
     #[test]

@@ -95,3 +95,17 @@ fn bad_body(status: StatusCode, message: String) -> Rejection {
 fn closing(response: impl IntoResponse) -> Response {
     ([(header::CONNECTION, HeaderValue::from_static("close"))], response).into_response()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_body_of_unknown_length_is_limited() {
+        for (more, status) in [(0, None), (1, Some(StatusCode::PAYLOAD_TOO_LARGE))] {
+            let chunks = [BODY_BYTES_MAX, more].map(|size| std::io::Result::Ok(vec![0_u8; size]));
+            let body = Body::from_stream(futures::stream::iter(chunks));
+            assert_eq!(read(body.into_data_stream()).await.err().map(|it| it.0), status);
+        }
+    }
+}

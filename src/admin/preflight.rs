@@ -25,7 +25,7 @@ pub struct Preflight {
 }
 
 impl Preflight {
-    /// Predicts the effect of an action that moves no replicas.
+    /// Predicts the effect of an action without consulting the planner.
     pub fn of(action: &Action, facts: ClusterFacts, message: String) -> Preflight {
         Self::with_moves(action, facts, message, &[])
     }
@@ -43,13 +43,22 @@ impl Preflight {
             |it: &MemberView| it.state.takes_part() && !(is_drain && it.state == State::Drained);
         let before = facts.tolerance(there);
         let (goes, comes) = action.votes();
-        for voters in &mut facts.voter_sets {
-            swap(voters, goes, comes);
-        }
         let removed = goes.filter(|_| !matches!(action, Action::Demote { .. }));
         let up = Vec::from_iter(facts.members.iter().filter(|it| there(it)).map(|it| it.id));
+        let mut shards = facts.replace_shards(Vec::new());
+        if let Some((system, others)) = facts.voter_sets.split_first_mut() {
+            swap(system, goes, comes);
+            // Without details of the shards, assume that a removal moves each replica to any free voter.
+            let relocates =
+                shards.is_empty() && matches!(action, Action::Remove { force: false, .. });
+            for voters in others.iter_mut().filter(|it| goes.is_none_or(|id| it.contains(&id))) {
+                let free =
+                    system.iter().copied().find(|id| up.contains(id) && !voters.contains(id));
+                swap(voters, goes, comes.or(free.filter(|_| relocates)));
+            }
+        }
         // Only a shard with a quorum can change its voters.
-        for shard in facts.shards.iter_mut().filter(|it| it.quorum(|id| up.contains(id)).holds()) {
+        for shard in shards.iter_mut().filter(|it| it.quorum(|id| up.contains(id)).holds()) {
             for it in moves.iter().filter(|it| it.shard == shard.first) {
                 swap(&mut shard.voters, it.from, it.to);
             }
@@ -57,6 +66,7 @@ impl Preflight {
                 swap(&mut shard.voters, removed, None);
             }
         }
+        facts.replace_shards(shards);
         let after = facts.tolerance(|member| match *action {
             Action::Drain { id, .. } if id == member.id => false,
             Action::Undrain { id } if id == member.id => member.state.takes_part(),

@@ -1,6 +1,5 @@
 //! Provokes alerts, runs the commands that they suggest, and checks that the alerts end.
 
-use std::cell::RefCell;
 use std::process::Command;
 
 use super::finalize::await_output;
@@ -22,12 +21,12 @@ fn advice(node: &Node, prefix: &str) -> Option<String> {
 
 /// Waits for an alert that suggests a command with this prefix, and returns the command.
 pub fn await_advice(node: &Node, prefix: &str) -> String {
-    let found = RefCell::new(None);
+    let mut found = None;
     until(prefix, || {
-        found.replace(advice(node, prefix));
-        found.borrow().is_some()
+        found = advice(node, prefix);
+        found.is_some()
     });
-    found.into_inner().unwrap()
+    found.unwrap()
 }
 
 /// Runs a command line against a node. Returns whether it succeeded, and its output.
@@ -79,6 +78,10 @@ fn the_advice_for_members_upgrades_and_backups_works() {
     for line in ["talus cluster status", "talus cluster verify", "talus top --count 1"] {
         succeed(node, line);
     }
+    for line in ["INFO talus", "SLOWLOG GET", "MEMORY DOCTOR", "CLIENT LIST"] {
+        let reply = node.ask(&Vec::from_iter(line.split(' ')));
+        assert!(!matches!(reply, resp::Reply::Error(_)), "{line}: {reply:?}");
+    }
     let doctor = format!("talus doctor --port {} --data-dir {}", node.port, node.dir().display());
     until("the doctor", || run(node, &doctor).1.contains("can lose 1"));
     succeed(node, &format!("talus cluster drain {id}"));
@@ -129,6 +132,7 @@ fn every_suggested_command_has_a_test() {
         "src/admin/alerts.rs",
         "src/admin/health.rs",
         "src/node/shards/report.rs",
+        "src/node/maintenance/events.rs",
         "conf/alerts.yml",
     ];
     let suggested = commands(&sources.map(read).concat());

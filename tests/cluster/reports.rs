@@ -88,6 +88,19 @@ fn a_removal_is_refused_while_no_node_can_take_the_replicas() {
 }
 
 #[test]
+fn a_replacement_that_is_refused_promotes_no_node() {
+    let cluster = with_a_bystander();
+    let [holder, other] = &cluster.nodes[..] else { unreachable!() };
+    let id = cluster.id(1).to_string();
+    await_output(holder, &["demote", &id], "is a learner");
+    await_output(holder, &["replace", "1", &id, "--dry-run"], "replica moves: 4");
+    assert_both_refused(holder, &["replace", "4711", &id], "4711 is not a member");
+    assert_eq!(other.say("CONFIG SET storage.disk_free_min 1000000gb"), "OK");
+    await_output(holder, &["replace", "1", &id, "--dry-run"], "not enough disk space on node");
+    assert_eq!(holder.get("/v1/cluster")["members"][1]["role"], "learner");
+}
+
+#[test]
 fn a_split_can_be_previewed() {
     let cluster = Cluster::start(1);
     let node = &cluster.nodes[0];

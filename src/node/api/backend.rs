@@ -279,16 +279,20 @@ impl AdminBackend for Backend {
     }
 
     fn reshard(&self, asked: Reshard) -> Answer<'_, Done> {
+        self.reshard_with(asked, false)
+    }
+
+    fn reshard_with(&self, asked: Reshard, keep_backlog: bool) -> Answer<'_, Done> {
         Box::pin(async move {
             stay(&self.server.replica.load())?;
-            operator::reshard(&self.server, asked).await
+            operator::reshard(&self.server, asked, keep_backlog).await
         })
     }
 
-    fn preview_split(&self, asked: Reshard) -> Answer<'_, SplitPreview> {
+    fn preview_split(&self, asked: Reshard, keep_backlog: bool) -> Answer<'_, SplitPreview> {
         Box::pin(async move {
             stay(&self.server.replica.load())?;
-            operator::preview_split(&self.server, asked).await
+            operator::preview_split(&self.server, asked, keep_backlog).await
         })
     }
 
@@ -341,10 +345,7 @@ impl AdminBackend for Backend {
 
     fn alerts(&self) -> Answer<'_, Vec<Finding>> {
         Box::pin(async move {
-            // The cached listing may predate the first backup, which another node can have taken.
-            if self.server.backups.known.lock().verified_ms().is_none() {
-                let _ = tokio::time::timeout(REPORT_MAX, backup::view(&self.server)).await;
-            }
+            // This may be asked every second, so it uses the cached listing. Each backup job refreshes that.
             let known = self.server.backups.known.lock().clone();
             let is_any_verified = known.backups.as_ref().map(|_| known.verified_ms().is_some());
             let backups = is_any_verified.map(|is| alerts::backups("no backup is verified", is));

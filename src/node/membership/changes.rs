@@ -126,7 +126,7 @@ async fn replace_when_vacant(
             vacate::run(server, id).await?;
             return Ok(consensus.replace(id, with, false).await?);
         }
-        vacate::check_quorums(server, id).await?;
+        vacate::check_replacement(server, id, with).await?;
         consensus.promote(with, false).await?;
     }
     remove_when_vacant(server, replica, id).await
@@ -164,6 +164,9 @@ pub(crate) async fn preflight(server: &Arc<Server>, action: &Action) -> Result<P
         }
         Action::AddLearner { ref member } => check_address(member, &status),
         Action::Transfer { to } => consensus.check_transfer(to).await.map(|to| member = Some(to)),
+        Action::Drain { id, force: false } => {
+            drain::await_others(server, id, talus_base::clock::now()).await
+        }
         Action::Drain { id, .. } => drain::check(server, facts.clone(), id),
         Action::Undrain { .. } => Ok(()),
         Action::Rebuild { id } => Ok(verify::check_rebuild(server, &facts, id).await?),
@@ -195,22 +198,18 @@ async fn predict_moves(
     action: &Action,
     facts: &ClusterFacts,
 ) -> Result<Vec<Move>, Refusal> {
-    let lacking = |id: NodeId| facts.shards.iter().filter(move |it| !it.voters.contains(&id));
     Ok(match *action {
         _ if facts.shards.is_empty() => Vec::new(),
         Action::Remove { id, force: false } => vacate::check(server, id).await?,
-        Action::Replace { id, with, force: false } if facts.voter_sets.concat().contains(&with) => {
-            vacate::check(server, id).await?
-        }
-        // The planner does not consider the new member before its promotion.
         Action::Replace { id, with, force: false } => {
-            vacate::check_quorums(server, id).await?;
-            let held = lacking(with).filter(|it| it.voters.contains(&id));
-            held.map(|it| Move { shard: it.first, from: Some(id), to: Some(with) }).collect()
+            vacate::check_replacement(server, id, with).await?
         }
         Action::Promote { id, .. } => {
             let wanted = server.config.now().shards.voters as usize;
-            let short = lacking(id).filter(|it| it.voters.len() < wanted);
+            let short = facts
+                .shards
+                .iter()
+                .filter(|it| it.voters.len() < wanted && !it.voters.contains(&id));
             short.map(|it| Move { shard: it.first, from: None, to: Some(id) }).collect()
         }
         // In a larger cluster, learners keep their replicas.

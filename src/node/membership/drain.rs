@@ -5,7 +5,7 @@
 //! process knows of the drain, so it ends with the restart that it was for.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use raft::{MembershipError, NodeId};
 use tokio::sync::Mutex;
@@ -31,29 +31,35 @@ const HAND_OVER_MAX: Duration = Duration::from_secs(8);
 pub(crate) async fn begin(server: &Arc<Server>, id: NodeId, force: bool) -> Result<(), Refusal> {
     // Two drains at once would each count on the other's node.
     static TURN: Mutex<()> = Mutex::const_new(());
-    let deadline = now() + CATCH_UP_MAX;
+    let begun = now();
     let _turn = TURN.lock().await;
     let status = server.replica.load().consensus.status();
     if !status.is_leader() {
         return Err(MembershipError::NotLeader { leader: status.leader }.into());
     }
-    let is_behind = |member: &MemberView| member.state == State::CatchingUp;
-    loop {
-        let facts = facts(server).await;
-        match check(server, facts.clone(), id) {
-            Err(refusal)
-                if !force && (now() > deadline || !facts.members.iter().any(is_behind)) =>
-            {
-                return Err(refusal.into());
-            }
-            Err(_) if !force => sleep(PERIOD).await,
-            _ => break,
-        }
+    if !force {
+        await_others(server, id, begun).await?;
     }
     set(server, id, true).await?;
     await_hand_over(server, id)
         .await
         .or_else(|it| if force && it.code != Code::NotLeader { Ok(()) } else { Err(it) })
+}
+
+/// Repeats [`check`] while lagging members may still catch up. A drain and its dry run share it.
+pub(crate) async fn await_others(
+    server: &Arc<Server>,
+    id: NodeId,
+    begun: Instant,
+) -> Result<(), MembershipError> {
+    loop {
+        let facts = facts(server).await;
+        let is_any_behind = facts.members.iter().any(|it| it.state == State::CatchingUp);
+        match check(server, facts, id) {
+            Err(_) if is_any_behind && now() <= begun + CATCH_UP_MAX => sleep(PERIOD).await,
+            checked => return checked,
+        }
+    }
 }
 
 /// Waits until this node has heard of the member's priority, and another one leads. If it is that member, it
@@ -112,11 +118,10 @@ pub(crate) fn check(
         Some(Placement { voters: Vec::from_iter(voters), ..shard.clone() })
     };
     let moved = Vec::from_iter(facts.shards.iter().filter_map(moved));
-    facts.shards.extend(moved);
+    facts.replace_shards([facts.shards.clone(), moved].concat());
     let stays = |member: &MemberView| member.id != id && member.state == State::Healthy;
     let Tolerance { quorum, shards } = facts.tolerance(stays);
-    let mut sets = facts.voter_sets.iter().chain(facts.shards.iter().map(|it| &it.voters));
-    if quorum.holds() || !sets.any(|voters| voters.contains(&id)) {
+    if quorum.holds() || !facts.voter_sets.concat().contains(&id) {
         return Ok(());
     }
     let Quorum { reachable, voters, .. } = quorum;

@@ -1,13 +1,11 @@
 //! Supplies the facts about data shards for status, health and alerts.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use raft::{NodeId, node_of};
 use talus_admin::ClusterFacts;
-use talus_admin::backend::{MemberView, Role, State};
+use talus_admin::backend::State;
 use talus_server::Server;
-use talus_server::shards::spread::breaks_zone_rule;
-use talus_server::shards::tolerance::Placement;
+use talus_server::shards::map::Plan;
+use talus_server::shards::tolerance::{Placement, named};
 
 use super::planner;
 
@@ -18,7 +16,7 @@ pub(crate) fn add_to(facts: &mut ClusterFacts, server: &Server) {
     let map = shards.map();
     let layout = planner::layout(&shards, &config, &map.plan.leaving);
     let misplaced = layout.misplaced();
-    facts.shards = Placement::all(server, &map);
+    facts.replace_shards(Placement::all(server, &map));
     facts.shards.iter_mut().for_each(|it| it.is_misplaced = misplaced.contains(&it.first));
     facts.shards_short_of_voters = layout.short_of_voters();
     for member in facts.members.iter_mut().filter(|it| it.state == State::Unreachable) {
@@ -30,8 +28,8 @@ pub(crate) fn add_to(facts: &mut ClusterFacts, server: &Server) {
         let is_here = |id: &NodeId| node_of(*id) == member.id;
         let damaged = map.plan.damaged.iter().filter(|(_, members)| members.iter().any(is_here));
         member.damaged = damaged.map(|(first, _)| *first).collect();
+        facts.warnings.extend(unfit_warning(&map.plan, member.id));
     }
-    facts.warnings.extend(crowded_votes(&facts.members));
     if facts.shards_short_of_voters > 0 {
         let advice = if !facts.quorum(|it| it.state.takes_part()).holds() {
             "restore the quorum first"
@@ -47,17 +45,27 @@ pub(crate) fn add_to(facts: &mut ClusterFacts, server: &Server) {
     }
 }
 
-/// Warns if a healthy standby would spread the voters of the system shard more evenly over the zones.
-fn crowded_votes(members: &[MemberView]) -> Option<String> {
-    let zones: BTreeMap<NodeId, String> =
-        members.iter().filter_map(|it| Some((it.id, it.zone.clone()?))).collect();
-    let voters = members.iter().filter(|it| matches!(it.role, Role::Leader | Role::Voter));
-    let voters = BTreeSet::from_iter(voters.map(|it| it.id));
-    let mut hosts = voters.clone();
-    hosts.extend(
-        members.iter().filter(|it| it.standby && it.state == State::Healthy).map(|it| it.id),
-    );
-    breaks_zone_rule(&voters, &hosts, &zones).then(|| {
-        "the cluster's voters are not spread evenly over the zones; wait for the votes to be reassigned".into()
+/// Warns if a node accepts no new replica of some shards.
+fn unfit_warning(plan: &Plan, node: NodeId) -> Option<String> {
+    let refused = plan.unfit.iter().filter(|(_, nodes)| nodes.contains(&node));
+    let refused = Vec::from_iter(refused.map(|(first, _)| *first));
+    (!refused.is_empty()).then(|| {
+        format!(
+            "after repeated damage, node {node} accepts no replica of {}; check its disk, then restart it",
+            named("shard", &refused)
+        )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_that_refuses_replicas_is_reported() {
+        let plan =
+            Plan { unfit: [(0, [2].into()), (8192, [2, 3].into())].into(), ..Plan::default() };
+        assert_eq!(unfit_warning(&plan, 1), None);
+        assert!(unfit_warning(&plan, 2).is_some_and(|it| it.contains("of shards 0, 8192; check")));
+    }
 }

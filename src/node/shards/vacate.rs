@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use raft::NodeId;
+use raft::{MembershipError, NodeId, VOTERS_MAX};
 
 use super::balance::Layout;
 use super::{PERIOD, catch_up, change_plan, planner};
@@ -26,22 +26,61 @@ pub(crate) async fn check(server: &Server, node: NodeId) -> Result<Vec<Move>, Re
     let (shards, begun) = (server.shards.load_full(), now());
     loop {
         let up = present(&shards);
+        let members = shards.system.consensus.status().members;
+        let is_decided = |id: &NodeId| up.contains(id) || planner::is_silent(&shards, *id);
+        let patience = if members.keys().all(is_decided) { OBSTACLE_MIN } else { UNDECIDED_MAX };
         let mut moves = moves_off(server, node);
         moves.retain(|it| it.to.is_none_or(|to| up.contains(&to)));
         let mut stuck = Placement::all(server, &shards.map());
         stuck.retain(|it| it.voters.contains(&node) && moves.iter().all(|m| m.shard != it.first));
         // The replicas of an unreachable node are given up if they cannot be rebuilt.
-        if stuck.is_empty() || !up.contains(&node) {
+        if stuck.is_empty() || planner::is_silent(&shards, node) {
             return Ok(moves);
         }
-        let members = shards.system.consensus.status().members;
-        let is_decided = |id: &NodeId| up.contains(id) || planner::is_silent(&shards, *id);
-        let patience = if members.keys().all(is_decided) { OBSTACLE_MIN } else { UNDECIDED_MAX };
         if begun.elapsed() > patience {
             return Err(no_target(server, node, &stuck));
         }
         tokio::time::sleep(5 * PERIOD).await;
     }
+}
+
+/// Like [`check`], before the node's successor is promoted. The planner does not consider a plain learner.
+pub(crate) async fn check_replacement(
+    server: &Server,
+    node: NodeId,
+    successor: NodeId,
+) -> Result<Vec<Move>, Refusal> {
+    let shards = server.shards.load_full();
+    let status = shards.system.consensus.status();
+    if !status.members.contains_key(&node) {
+        return Err(MembershipError::UnknownMember(node).into());
+    }
+    if status.voters.len() >= VOTERS_MAX || planner::hosts(&status).contains(&successor) {
+        return check(server, node).await;
+    }
+    check_quorums(server, node).await?;
+    let (layout, planned) = (layout_without(server, node), moves_off(server, node));
+    let (mut moves, mut stuck) = (Vec::new(), Vec::new());
+    for shard in Placement::all(server, &shards.map()).iter().filter(|it| it.voters.contains(&node))
+    {
+        let removal = Move { shard: shard.first, from: Some(node), to: None };
+        if shard.voters.len() > server.config.now().shards.voters as usize {
+            moves.push(removal);
+        } else if layout.has_room(successor, shard.first) {
+            moves.push(Move { to: Some(successor), ..removal });
+        } else if let Some(other) =
+            planned.iter().find(|it| it.shard == shard.first && it.to.is_some())
+        {
+            moves.push(*other);
+        } else {
+            stuck.push(shard.first);
+        }
+    }
+    if stuck.is_empty() || !shards.system.consensus.is_present(node) {
+        return Ok(moves);
+    }
+    let text = format!("not enough disk space on node {successor} for {}", named("shard", &stuck));
+    Err(Refusal::new(Code::Conflict, text).help("free disk space, or choose another node"))
 }
 
 fn no_target(server: &Server, node: NodeId, stuck: &[Placement]) -> Refusal {
@@ -57,7 +96,7 @@ fn no_target(server: &Server, node: NodeId, stuck: &[Placement]) -> Refusal {
 }
 
 /// Refuses if a shard with a replica on the node has no quorum, because such a shard cannot change its members.
-pub(crate) async fn check_quorums(server: &Server, node: NodeId) -> Result<(), Refusal> {
+async fn check_quorums(server: &Server, node: NodeId) -> Result<(), Refusal> {
     let (shards, begun) = (server.shards.load_full(), now());
     catch_up(&shards).await?;
     loop {

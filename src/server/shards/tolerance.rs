@@ -105,8 +105,20 @@ impl Placement {
             wanted,
             is_misplaced: false,
         };
-        let missing = gaps(map).into_iter().map(|first| Self { first, ..Self::default() });
+        // After a restore, a shard runs shortly before its leader has published its row.
+        let runs_here = |first: u16| {
+            let route = server.shards.load().route_of(first);
+            route.shard.first_slot() == Some(first) && route.replica().is_some()
+        };
+        let missing = gaps(map).into_iter().filter(|first| !runs_here(*first));
+        let missing = missing.map(|first| Self { first, ..Self::default() });
         map.rows.iter().map(placement).chain(missing).collect()
+    }
+
+    /// The distinct voter sets of some shards, in ascending order.
+    pub fn voter_sets(shards: &[Self]) -> Vec<Vec<NodeId>> {
+        let sets = shards.iter().map(|it| it.voters.clone()).filter(|it| !it.is_empty());
+        Vec::from_iter(BTreeSet::from_iter(sets))
     }
 
     /// The shard's quorum, given which nodes are up.
@@ -126,11 +138,11 @@ impl Placement {
 }
 
 /// The first slots of the ranges that have no row, as while parts of a restore have yet to join. The child of a
-/// pending split is not a gap: it has the voters of its parent.
+/// pending split is not a gap: it has the voters of its parent. Nor is shard 0, which always exists but can publish
+/// its first row after its children.
 fn gaps(map: &Map) -> Vec<u16> {
     let is_covered = |slot: u16| map.row_of(slot).is_some_and(|(_, row)| slot < row.end);
-    let starts =
-        (!map.rows.is_empty()).then_some(0).into_iter().chain(map.rows.values().map(|row| row.end));
+    let starts = map.rows.values().map(|row| row.end);
     starts
         .filter(|it| *it < storage::SLOTS && !is_covered(*it) && !map.plan.splits.contains(it))
         .collect()
@@ -277,9 +289,9 @@ mod tests {
         assert!(gaps(&Map::default()).is_empty());
         let row = Row { end: 8192, ..Row::default() };
         let mut map = Map { rows: [(4096, row)].into(), ..Map::default() };
-        assert_eq!(gaps(&map), [0, 8192]);
+        assert_eq!(gaps(&map), [8192]);
         map.plan.splits.insert(8192);
-        assert_eq!(gaps(&map), [0]);
+        assert!(gaps(&map).is_empty());
     }
 
     #[test]
