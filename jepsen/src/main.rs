@@ -427,7 +427,7 @@ fn listed_faults() -> Vec<String> {
     let mode = if whole { Mode::Namespaces } else { Mode::Loopback };
     let line = |(name, about): &(&str, &str)| {
         let lacking = nemesis::requires(&[(*name).to_owned()]).lacks(mode);
-        format!("  {name:11} {about}{}", lack(&lacking))
+        format!("  {name:15} {about}{}", lack(&lacking))
     };
     let head = format!("nemeses, in the mode {}", command::mode(mode));
     std::iter::once(head).chain(nemesis::kinds().iter().map(line)).collect()

@@ -7,9 +7,11 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::ScopedJoinHandle;
 use std::time::Instant;
 
 use crate::cluster::means::Means;
+use crate::cluster::shards::{REPAIR_DELAY, ZONE};
 use crate::cluster::{Cluster, Disk, Mode};
 use crate::history::{Kind, Process, Recorder, Value};
 
@@ -17,12 +19,14 @@ mod ballast;
 mod clients;
 mod costly;
 mod crawl;
+mod disaster;
 mod disks;
 mod draw;
 mod effect;
 mod fault;
 mod hogs;
 mod links;
+mod marker;
 mod members;
 mod plan;
 mod processes;
@@ -32,6 +36,8 @@ mod snapshots;
 mod twin;
 mod upgrade;
 
+#[doc(hidden)]
+pub use disaster::Disaster;
 pub use effect::{Effect, Until, install};
 pub use fault::{Churn, Clock, Cost, Damage, Fault, Partition, Reshard, Snapshots, Who, listed};
 pub use plan::{Plan, Step};
@@ -89,6 +95,9 @@ fn means(fault: &str) -> Option<Means> {
 
 /// Why a fault cannot be had unless a cluster `has_shards`.
 pub fn unfit(fault: &str, has_shards: bool) -> Option<&'static str> {
+    if !has_shards && Disaster::named(fault).is_some() {
+        return Some("it needs --shards");
+    }
     Reshard::named(fault).filter(|_| !has_shards).map(|_| "it needs --shards, or the fault split")
 }
 
@@ -115,6 +124,8 @@ pub fn requires(faults: &[String]) -> Needs {
     if any(&["costly"]) {
         settings.extend(CALM_ELECTIONS);
     }
+    settings.extend(any(&["zone-lost"]).then_some((ZONE, "a,b,c")));
+    settings.extend(any(&["zone-lost", "node-lost"]).then_some((REPAIR_DELAY, "10")));
     let owned = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
     Needs {
         means: faults.iter().filter_map(|fault| means(fault)).collect(),
@@ -125,16 +136,34 @@ pub fn requires(faults: &[String]) -> Needs {
 /// Carries out the plan, and returns when all its faults have ended. If `stop` becomes true, those
 /// that last are undone, and no others begin.
 pub fn conduct(cluster: &Cluster, plan: &Plan, recorder: &Recorder, stop: &AtomicBool) {
-    let begun = Instant::now();
+    schedule(plan, stop, |fault, until| carry_out(cluster, fault, recorder, until));
+}
+
+/// Runs each step in its own thread. A fault in overtime postpones the rest of the plan, and a disaster waits for all
+/// earlier faults.
+fn schedule(plan: &Plan, stop: &AtomicBool, run: impl Fn(&Fault, &Until<'_>) + Sync) {
+    let (mut begun, run) = (Instant::now(), &run);
     std::thread::scope(|scope| {
+        let mut started: Vec<(&Step, ScopedJoinHandle<'_, Instant>)> = Vec::new();
         for step in &plan.steps {
+            let is_exclusive = matches!(step.fault, Fault::Disaster { .. });
+            let blocks =
+                |it: &Step| it.end <= step.start && (is_exclusive || it.fault.has_overtime());
+            for (earlier, thread) in started.extract_if(.., |it| blocks(it.0)) {
+                let ended = thread.join().unwrap_or_else(|it| std::panic::resume_unwind(it));
+                begun += ended.saturating_duration_since(begun + earlier.end);
+            }
             let until = Until { end: begun + step.start, stop };
             until.wait();
             if stop.load(Ordering::Relaxed) {
                 return;
             }
             let until = Until { end: begun + step.end, stop };
-            scope.spawn(move || carry_out(cluster, &step.fault, recorder, &until));
+            let thread = scope.spawn(move || {
+                run(&step.fault, &until);
+                Instant::now()
+            });
+            started.push((step, thread));
         }
     });
 }
@@ -155,5 +184,27 @@ fn carry_out(cluster: &Cluster, fault: &Fault, recorder: &Recorder, until: &Unti
             record("start", Value::Nil, Some(problem.to_string()));
             record("stop", Value::Nil, None);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn faults_that_overrun_never_overlap_a_disaster() {
+        let ms = Duration::from_millis;
+        let step = |at: u64, fault| Step { start: ms(at), end: ms(at + 1), fault };
+        let disaster = Fault::Disaster { kind: Disaster::NodeLost, seed: 0 };
+        let steps = vec![step(0, Fault::Replace(1)), step(2, disaster), step(4, Fault::Failover)];
+        let events = parking_lot::Mutex::new(Vec::new());
+        schedule(&Plan { steps }, &AtomicBool::new(false), |fault, _| {
+            events.lock().push(fault.name());
+            std::thread::sleep(ms(30));
+            events.lock().push("end");
+        });
+        assert_eq!(events.into_inner(), ["replace", "end", "node-lost", "end", "failover", "end"]);
     }
 }

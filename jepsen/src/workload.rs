@@ -243,7 +243,8 @@ impl Row {
 
     /// Why it cannot be run where there are shards.
     pub fn needs_one_shard(&self) -> Option<&'static str> {
-        (self.name == "watch").then_some("a cluster with shards has no change feed")
+        (self.name == "watch")
+            .then_some("its checker needs the total order of an unsharded change feed")
     }
 
     /// Everything that can be said of a history of this workload from the history alone.

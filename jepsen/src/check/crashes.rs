@@ -51,6 +51,13 @@ pub const DAMAGED: &str = "jepsen: what was durable of its log is damaged";
 /// The line of a log when what the node had was put aside.
 pub const ANEW: &str = "jepsen: begins anew";
 
+/// The marker before the files of one of the node's replicas are damaged.
+pub(crate) const REPLICA_DAMAGED: &str = "jepsen: a replica is damaged";
+/// The marker after that replica has been replaced.
+pub(crate) const REPLICA_REPLACED: &str = "jepsen: the replica is replaced";
+/// The marker before an unsafe recovery expels the node.
+pub(crate) const EXPELLED: &str = "jepsen: is to be expelled";
+
 /// The line of a log before the node's disk fails, or loses its power.
 pub const DISK_FAILS: &str = "jepsen: its disk fails";
 
@@ -109,6 +116,26 @@ const EXCUSES: &[Excuse] = &[
         until: ANEW,
         of: &[ERROR],
         texts: &["this node was removed from its cluster"],
+    },
+    // An expelled node stops consensus but keeps running.
+    Excuse {
+        from: EXPELLED,
+        until: ANEW,
+        of: &[ERROR],
+        texts: &["this node was removed from its cluster", CONSENSUS_STOPPED, CONSENSUS_SILENT],
+    },
+    // The store and the consensus of that replica fail. The process must not.
+    Excuse {
+        from: REPLICA_DAMAGED,
+        until: REPLICA_REPLACED,
+        of: &[ERROR],
+        texts: &[
+            "is set aside",
+            "Corruption",
+            "the state machine has stopped",
+            CONSENSUS_STOPPED,
+            CONSENSUS_SILENT,
+        ],
     },
     // Leadership moved amid a change.
     Excuse {

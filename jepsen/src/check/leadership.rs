@@ -22,7 +22,8 @@ const DEPOSED_NS: u64 = 3_000_000_000;
 /// So long after another fault nodes may still be coming back.
 const REST_NS: u64 = 3_000_000_000;
 /// They make members anew, and those have no vote at first.
-const CHANGE_MEMBERS: &[&str] = &["member", "replace", "wipe", "torn-tail"];
+const CHANGE_MEMBERS: &[&str] =
+    &["member", "replace", "wipe", "torn-tail", "zone-lost", "node-lost", "recover"];
 
 /// Looks at who led in a cluster of so many nodes.
 pub(super) fn check(history: &History, samples: &[Sample], nodes: u32, case: &mut Case) {

@@ -192,7 +192,7 @@ impl Cluster {
     }
 
     /// Writes into the logs of all nodes what becomes of their membership.
-    pub(super) fn note_members(&self, what: &str) {
+    pub(crate) fn note_members(&self, what: &str) {
         let nodes = (1..=self.spare()).filter_map(|node| self.node(node).ok());
         nodes.for_each(|node| node.hears(what));
     }

@@ -85,7 +85,7 @@ impl Node {
             self.power_on()?;
         }
         process::note(&self.log, crashes::STARTING);
-        for mut command in self.target.commands(site, &shared.options.settings)? {
+        for mut command in self.target.commands(site, &shared.options.settings_of(self.number))? {
             if let Some(group) = &self.group {
                 command = group.around(&command);
             }

@@ -13,6 +13,10 @@ use super::{Cluster, Options, Problem, Track};
 use crate::check::crashes;
 use crate::wait::retry_for;
 
+/// The setting for a node's zone. The harness accepts a comma-separated list and assigns its zones in turn.
+pub(crate) const ZONE: &str = "node.zone";
+/// The setting that delays automatic repair. Its default is longer than most runs.
+pub(crate) const REPAIR_DELAY: &str = "shards.repair_after_s";
 /// So many voters a shard has, unless the server is told otherwise.
 const VOTERS: u32 = 3;
 /// How long splits and moves may take while nothing is wrong.
@@ -91,9 +95,24 @@ impl Options {
 
     /// The fewest nodes that have any one key.
     pub fn voters(&self) -> u32 {
-        let of_shard = self.settings.iter().rfind(|(key, _)| key == "shards.voters");
-        let of_shard = of_shard.and_then(|(_, count)| count.parse().ok()).unwrap_or(VOTERS);
+        let of_shard = self.setting("shards.voters");
+        let of_shard = of_shard.and_then(|count| count.parse().ok()).unwrap_or(VOTERS);
         if self.has_shards() { of_shard.min(self.nodes) } else { self.nodes }
+    }
+
+    /// The zone of a node, if the cluster has zones.
+    pub(crate) fn zone_of(&self, node: u32) -> Option<&str> {
+        self.setting(ZONE)?.split(',').cycle().nth(node.checked_sub(1)? as usize)
+    }
+
+    /// The settings with which a node starts.
+    pub(crate) fn settings_of(&self, node: u32) -> Vec<(String, String)> {
+        let common = self.settings.iter().filter(|(key, _)| key != ZONE).cloned();
+        common.chain(self.zone_of(node).map(|zone| (ZONE.to_owned(), zone.to_owned()))).collect()
+    }
+
+    fn setting(&self, name: &str) -> Option<&str> {
+        self.settings.iter().rfind(|(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 }
 
@@ -166,7 +185,11 @@ impl Cluster {
                 false => Err(Problem::new("the shards do not come to rest", format!("{view:?}"))),
             }
         });
-        steady.inspect(|_| self.note_members(crashes::SETTLED))
+        // With a short repair delay, any long fault can change members.
+        if steady.is_ok() && self.options().setting(REPAIR_DELAY).is_none() {
+            self.note_members(crashes::SETTLED);
+        }
+        steady
     }
 
     /// After a split every node has every shard. Only a balance leaves nodes that have to ask others.

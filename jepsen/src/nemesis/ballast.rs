@@ -21,7 +21,12 @@ const PATIENCE: Duration = Duration::from_secs(2);
 /// Writes two megabytes through the node, one value at a time: where nothing is committed, little
 /// is left waiting in the log before what clients write.
 pub fn write(cluster: &Cluster, node: u32) -> Outcome {
-    send(cluster, node, 1, "")
+    write_at(cluster, node, "")
+}
+
+/// Like [`write()`], to keys that end with a hash tag.
+pub fn write_at(cluster: &Cluster, node: u32, tag: &str) -> Outcome {
+    send(cluster, node, 1, tag)
 }
 
 /// The same in fewer round trips, for whoever must be done soon on a slow machine, too.
@@ -32,6 +37,12 @@ pub fn pour(cluster: &Cluster, node: u32) -> Outcome {
 /// The same to keys that end with a hash tag, and so to one shard.
 pub fn pour_at(cluster: &Cluster, node: u32, tag: &str) -> Outcome {
     send(cluster, node, KEYS / 2, tag)
+}
+
+/// Makes a node read the values with a hash tag, up to the first error.
+pub fn read_at(cluster: &Cluster, node: u32, tag: &str) {
+    let read = |key: usize| cluster.command(node, &["GET", &format!("large:{key}{tag}")]).map(drop);
+    let _ = (0..KEYS).try_for_each(read);
 }
 
 fn send(cluster: &Cluster, node: u32, at_once: usize, tag: &str) -> Outcome {

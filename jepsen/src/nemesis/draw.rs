@@ -5,7 +5,7 @@ use rand::rngs::ChaCha8Rng;
 use rand::seq::{IndexedRandom, SliceRandom};
 
 use super::fault::{Churn, Clock, Cost, Damage, Fault, Partition, Reshard, Snapshots, Who};
-use super::room;
+use super::{Disaster, room};
 use crate::cluster::network::Way;
 
 const DAY: i64 = 86_400;
@@ -89,7 +89,9 @@ impl Scope {
         if self.full || self.drawn.iter().any(clashes) {
             return None;
         }
-        let stands_alone = ALONE.contains(&name) || self.liveness && ALONE_IF_LIVE.contains(&name);
+        let stands_alone = ALONE.contains(&name)
+            || Disaster::named(name).is_some()
+            || self.liveness && ALONE_IF_LIVE.contains(&name);
         if stands_alone && !first {
             return None;
         }
@@ -105,6 +107,12 @@ impl Scope {
     }
 
     fn fault(&mut self, name: &str, rng: &mut ChaCha8Rng) -> Option<Fault> {
+        if let Some(mut kind) = Disaster::named(name) {
+            if self.liveness && kind == Disaster::ReplicaDeleted {
+                kind = Disaster::ReplicaCorrupted;
+            }
+            return Some(Fault::Disaster { kind, seed: rng.random() });
+        }
         Some(match name {
             "partition" => Fault::Partition(self.partition(rng)),
             "kill" => Fault::Kill(self.who(rng)),

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use super::fault::{Fault, Who, listed};
 use super::{
-    clients, costly, crawl, disks, hogs, links, members, processes, room, shards, snapshots, twin,
-    upgrade,
+    clients, costly, crawl, disaster, disks, hogs, links, members, processes, room, shards,
+    snapshots, twin, upgrade,
 };
 use crate::client::IMPOSSIBLE;
 use crate::cluster::{Cluster, Problem};
@@ -46,6 +46,31 @@ impl Until<'_> {
     /// Sleeps until it ends.
     pub fn wait(&self) {
         while self.sleep(Duration::from_secs(1)) {}
+    }
+
+    /// The limit for a fault that has not taken effect by its planned end.
+    pub(super) fn with_overtime(&self) -> Self {
+        const OVERTIME: Duration = Duration::from_secs(120);
+        Self { end: self.end + OVERTIME, stop: self.stop }
+    }
+
+    /// A period that starts now, and also ends when the run is stopped.
+    pub(super) fn renewed(&self, length: Duration) -> Self {
+        Self { end: Instant::now() + length, stop: self.stop }
+    }
+
+    /// Repeats an attempt until it succeeds or this period ends. Returns the last result.
+    pub(super) fn retry<T>(
+        &self,
+        mut attempt: impl FnMut() -> Result<T, Problem>,
+    ) -> Result<T, Problem> {
+        const PAUSE: Duration = Duration::from_millis(200);
+        loop {
+            let outcome = attempt();
+            if outcome.is_ok() || !self.sleep(PAUSE) {
+                return outcome;
+            }
+        }
     }
 }
 
@@ -143,6 +168,7 @@ pub fn install<'a>(fault: &'a Fault, cluster: &'a Cluster) -> Installed<'a> {
         Fault::Upgrade(order) => upgrade::upgrade(cluster, order),
         Fault::Replace(node) => members::replace(cluster, *node),
         Fault::Reshard { kind, seed } => shards::reshard(cluster, *kind, *seed),
+        Fault::Disaster { kind, seed } => disaster::inject(cluster, *kind, *seed),
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! A fault on the leader is on whoever leads when it starts.
 
+use super::Disaster;
 use crate::cluster::network::Way;
 use crate::history::Value;
 
@@ -310,10 +311,18 @@ pub enum Fault {
         /// What decides which.
         seed: u64,
     },
+    /// Replicas are lost and must be rebuilt.
+    #[doc(hidden)]
+    Disaster {
+        /// What is lost.
+        kind: Disaster,
+        /// Selects the victims.
+        seed: u64,
+    },
 }
 
 /// All faults: names as events and command lines have them, and what each does, for people.
-pub const KINDS: [(&str, &str); 36] = [
+pub const KINDS: [(&str, &str); 40] = [
     ("partition", "cuts links between nodes, both ways or one, for good or on and off"),
     ("kill", "kills processes (-9) and starts them again"),
     ("failover", "kills the leader (-9), and nothing else"),
@@ -356,6 +365,10 @@ pub const KINDS: [(&str, &str); 36] = [
     ("balance", "has the cluster move replicas until the nodes have about as much"),
     ("handover", "lets one node after the other give away all shards that it leads"),
     ("disk-hang", "lets no fsync end"),
+    ("zone-lost", "kills or isolates one of three zones until its replicas are rebuilt elsewhere"),
+    ("node-lost", "kills a node permanently; its replicas must be rebuilt without an operator"),
+    ("replica-damaged", "deletes or corrupts the files of one replica, which must be replaced"),
+    ("recover", "kills two voters of a shard permanently and runs an unsafe recovery"),
 ];
 
 /// Only their names.
@@ -406,6 +419,16 @@ impl Fault {
             Self::Upgrade(_) => "upgrade",
             Self::Replace(_) => "replace",
             Self::Reshard { kind, .. } => kind.name(),
+            Self::Disaster { kind, .. } => kind.name(),
+        }
+    }
+
+    /// Whether it continues beyond its planned end until it has taken effect.
+    pub(super) fn has_overtime(&self) -> bool {
+        match self {
+            Self::Disaster { .. } | Self::Upgrade(_) => true,
+            Self::Reshard { kind, .. } => *kind == Reshard::Balance,
+            _ => self.installs(),
         }
     }
 
@@ -456,6 +479,7 @@ impl Fault {
             | Self::Member(_)
             | Self::Upgrade(_)
             | Self::Replace(_)
+            | Self::Disaster { .. }
             | Self::Transfer { .. } => None,
         }
     }

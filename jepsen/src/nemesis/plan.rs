@@ -18,6 +18,7 @@ use rand::rngs::ChaCha8Rng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 
+use super::Disaster;
 use super::draw::{Install, Scope};
 use super::fault::{Cost, Fault, NAMES, Who};
 
@@ -35,12 +36,14 @@ const LONG_PAUSE_FROM: Duration = Duration::from_secs(50);
 const INSTALL: Duration = Duration::from_secs(10);
 /// The same of an upgrade, for each node: it waits until all are well.
 const RESTART: Duration = Duration::from_secs(3);
+/// The additional time planned for a disaster.
+const REPAIR: Duration = Duration::from_secs(20);
 const REST: Duration = Duration::from_secs(5);
 const FAULTS_MAX: usize = 3;
 /// So many plans are drawn to find one in which each fault has its turn.
 const DRAWS_MAX: usize = 32;
 /// In these nobody serves for a while.
-const DARK: [&str; 2] = ["outage", "twin"];
+const DARK: [&str; 3] = ["outage", "twin", "recover"];
 /// The others have to make up for whom these break.
 const OF_A_MINORITY: &[&str] = &["wipe", "clock-ahead", "crawl", "replace"];
 
@@ -140,6 +143,16 @@ impl Plan {
         costs.zip(Cost::ALL.into_iter().cycle()).for_each(|(cost, next)| *cost = next);
     }
 
+    /// Every second damaged replica is corrupted instead of deleted.
+    fn alternate_damage(&mut self) {
+        let kinds = self.steps.iter_mut().filter_map(|step| match &mut step.fault {
+            Fault::Disaster { kind, .. } => Some(kind),
+            _ => None,
+        });
+        let deleted = kinds.filter(|kind| **kind == Disaster::ReplicaDeleted);
+        deleted.skip(1).step_by(2).for_each(|kind| *kind = Disaster::ReplicaCorrupted);
+    }
+
     /// Every other time that disks are low, and the first, all of them are.
     fn fill_all_disks(&mut self, nodes: u32) {
         let low = self.steps.iter_mut().filter_map(|step| match &mut step.fault {
@@ -193,6 +206,7 @@ impl Planner {
         }
         plan.steps.sort_by_key(|step| step.start);
         plan.take_turns();
+        plan.alternate_damage();
         if !self.liveness {
             plan.fill_all_disks(self.nodes);
         }
@@ -218,6 +232,7 @@ impl Planner {
             let end = match fault {
                 _ if fault.installs() => last + INSTALL,
                 Fault::Upgrade(_) => last + RESTART * self.nodes,
+                Fault::Disaster { .. } => last + REPAIR,
                 _ => end,
             };
             steps.push(Step { start, end: end.min(limit), fault });

@@ -3,6 +3,7 @@
 //! The cluster answers such a request when it has planned it, and other faults may be in the way. So
 //! each is asked for again and again, and is carried out only if it was seen to have happened once.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use rand::rngs::ChaCha8Rng;
@@ -41,7 +42,9 @@ pub(super) fn reshard(cluster: &Cluster, kind: Reshard, seed: u64) -> Installed<
 fn insist(cluster: &Cluster, kind: Reshard, seed: u64, until: &Until<'_>) -> Outcome {
     let (mut rng, mut wishes) = (ChaCha8Rng::seed_from_u64(seed), Vec::<Wish>::new());
     let mut outcome = Err(Problem::new(kind.name(), "was not seen to happen"));
-    while until.lasts() {
+    // Balancing may need two moves in a row, of which the first creates the imbalance.
+    let limit = if kind == Reshard::Balance { until.with_overtime() } else { *until };
+    while until.lasts() || (outcome.is_err() && limit.lasts()) {
         let asked = cluster.shards().and_then(|view| {
             if wishes.iter().any(|wish| wish(&view)) {
                 outcome = Ok(());
@@ -52,7 +55,7 @@ fn insist(cluster: &Cluster, kind: Reshard, seed: u64, until: &Until<'_>) -> Out
             Ok(wish) => wishes.push(wish),
             Err(problem) => outcome = outcome.or(Err(problem)),
         }
-        until.sleep(PAUSE);
+        limit.sleep(PAUSE);
     }
     // What is planned goes on by itself; a later change of leader would be another's doing.
     let is_planned = !wishes.is_empty() && kind != Reshard::Handover;
@@ -99,14 +102,44 @@ fn move_one(cluster: &Cluster, view: &Shards, rng: &mut ChaCha8Rng) -> Asked {
 
 /// Where there is nothing to balance, a split or a move comes first. That is no balance.
 fn balance(cluster: &Cluster, view: &Shards, rng: &mut ChaCha8Rng) -> Asked {
-    let moves: Vec<Move> = view.moves.iter().copied().filter(|it| !view.have(*it)).collect();
+    // The preview includes moves in progress, which the harness may have requested itself.
+    let is_idle = |it: &Move| view.at(it.shard).is_some_and(|shard| shard.doing.is_none());
+    let is_planned = |it: &Move| !view.have(*it) && (view.is_balancing || is_idle(it));
+    let moves: Vec<Move> = view.moves.iter().copied().filter(is_planned).collect();
     if moves.is_empty() {
-        let upset = if view.shards.len() == 1 { split } else { move_one };
-        let _ = upset(cluster, view, rng)?;
+        match view.shards.len() {
+            1 => drop(split(cluster, view, rng)?),
+            _ => unbalance(cluster, view)?,
+        }
         return Err(Problem::new("balance", "the nodes have about as much"));
     }
     cluster.balance()?;
     Ok(Box::new(move |view| moves.iter().any(|it| view.have(*it))))
+}
+
+fn unbalance(cluster: &Cluster, view: &Shards) -> Outcome {
+    let hosts = cluster.members()?.into_iter().filter(|it| it.votes() && it.state == "healthy");
+    let zones = hosts.filter_map(|it| Some((it.id, cluster.options().zone_of(it.node?))));
+    let worst = worst_move(&view.shards, &zones.collect());
+    cluster.move_replica(worst.ok_or_else(|| Problem::new("balance", "no replica can move"))?)
+}
+
+/// The move within a zone that most increases the variance of slots per node. A random move often keeps the balance.
+fn worst_move(shards: &[Shard], zones: &BTreeMap<u64, Option<&str>>) -> Option<Move> {
+    let width = |shard: &Shard| i64::from(shard.last - shard.first) + 1;
+    let slots =
+        |id: &u64| shards.iter().filter(|it| it.voters.contains(id)).map(width).sum::<i64>();
+    let mut moves = Vec::new();
+    for shard in shards.iter().filter(|it| it.doing.is_none()) {
+        for (to, zone) in zones.iter().filter(|(id, _)| !shard.voters.contains(*id)) {
+            for from in shard.voters.iter().filter(|id| zones.get(*id) == Some(zone)) {
+                let increase = width(shard) * (slots(to) - slots(from) + width(shard));
+                let it = Move { shard: shard.first, from: Some(*from), to: Some(*to) };
+                moves.push((increase, it));
+            }
+        }
+    }
+    moves.into_iter().max_by_key(|(increase, _)| *increase).map(|(_, it)| it)
 }
 
 /// A node of priority 0 gives away all that it leads; afterwards it is given its share again.
@@ -118,4 +151,23 @@ fn hand_over(cluster: &Cluster, shard: &Shard) -> Asked {
     let (first, old) = (shard.first, shard.leader);
     let is_new = move |shard: &Shard| shard.leader.is_some() && shard.leader != old;
     Ok(Box::new(move |view| view.at(first).is_some_and(is_new)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_imbalance_comes_from_the_emptiest_node_of_a_zone_and_goes_to_the_fullest() {
+        let shards = [(0, 1), (1, 2), (2, 2), (3, 3), (4, 3), (5, 3)].map(|(first, voter)| {
+            let (leader, requests_per_s, doing) = Default::default();
+            Shard { first, last: first, leader, voters: vec![voter], requests_per_s, doing }
+        });
+        let worst = |zones: [Option<&str>; 3]| {
+            worst_move(&shards, &(1_u64..).zip(zones).collect()).and_then(|it| it.from.zip(it.to))
+        };
+        assert_eq!(worst([None; 3]), Some((1, 3)));
+        assert_eq!(worst(["a", "a", "b"].map(Some)), Some((1, 2)));
+        assert_eq!(worst(["a", "b", "c"].map(Some)), None);
+    }
 }

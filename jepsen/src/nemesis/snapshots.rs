@@ -6,9 +6,10 @@
 use std::fs::{read_dir, read_to_string};
 use std::time::{Duration, Instant};
 
-use super::ballast;
-use super::effect::{Effect, Installed, Outcome, Until, all};
+use super::effect::{Effect, Installed, Outcome, Until};
 use super::fault::Snapshots;
+use super::{ballast, marker};
+use crate::cluster::shards::Shard;
 use crate::cluster::{Cluster, Problem};
 
 const PAUSE: Duration = Duration::from_millis(200);
@@ -47,25 +48,21 @@ fn taken(cluster: &Cluster) -> Effect<'_> {
 /// Keeps the node down until the others have no log for it, and lets it come back. Other faults may
 /// be in the way: what they hinder is tried again while there is time.
 fn away<'a>(cluster: &'a Cluster, node: u32, kind: &'a str, interrupt: bool) -> Installed<'a> {
+    // Moves may have emptied the node. Other errors are retried below.
+    if cluster.shard_of(0).is_some() && matches!(voting_shard(cluster, node), Ok(None)) {
+        return Err(Problem::new(format!("node {node}"), "has no replica"));
+    }
     // It may be down already. It is started again below, or by the undoing of this.
     cluster.node(node)?.kill();
     let effect = Effect::of(kind, &[node], move || cluster.launch(node));
-    Ok(effect.driven(move |until| persist(until, || come_back(cluster, node, interrupt, until))))
-}
-
-/// Tries until it succeeds, or there is no time left for another try.
-fn persist(until: &Until<'_>, mut attempt: impl FnMut() -> Outcome) -> Outcome {
-    loop {
-        let outcome = attempt();
-        if outcome.is_ok() || !until.sleep(PAUSE) {
-            return outcome;
-        }
-    }
+    Ok(effect.driven(move |until| {
+        until.with_overtime().retry(|| come_back(cluster, node, interrupt, until))
+    }))
 }
 
 fn come_back(cluster: &Cluster, node: u32, interrupt: bool, until: &Until<'_>) -> Outcome {
     let mut needed = None;
-    persist(until, || outrun(cluster, node, &mut needed))?;
+    until.with_overtime().retry(|| outrun(cluster, node, &mut needed))?;
     if interrupt {
         cluster.launch(node)?;
         let is_receiving = || is_receiving(cluster, node);
@@ -80,38 +77,42 @@ fn come_back(cluster: &Cluster, node: u32, interrupt: bool, until: &Until<'_>) -
 
 /// Writes and takes a snapshot. An error until the log that the node needs is gone: all that there was
 /// when it was last seen down.
-fn outrun(cluster: &Cluster, node: u32, needed: &mut Option<f64>) -> Outcome {
+fn outrun(cluster: &Cluster, node: u32, needed: &mut Option<(Option<u16>, f64)>) -> Outcome {
     if cluster.node(node)?.runs() {
         // Another fault has ended on it.
         cluster.node(node)?.kill();
         *needed = None;
     }
-    if cluster.options().has_shards() {
-        return outrun_shards(cluster, node);
-    }
-    let leader = cluster.leader().filter(|leader| *leader != node);
+    let (shard, tag) = shard_at(cluster, node)?;
+    let leader = cluster.leader_in(shard).filter(|leader| *leader != node);
     let leader = leader.ok_or_else(|| Problem::new("ballast", "nobody leads"))?;
     let needed = match *needed {
-        Some(needed) => needed,
-        None => *needed.insert(cluster.metric(leader, "talus_raft_last_log_index")?),
+        Some((of, index)) if of == shard => index,
+        _ => needed.insert((shard, cluster.metric_in(shard, leader, "last_log_index")?)).1,
     };
-    ballast::write(cluster, leader)?;
-    cluster.snapshot(leader)?;
-    let purged = cluster.metric(leader, "talus_raft_purged_index")?;
+    // Writes before a timeout also lengthen the log.
+    let written = ballast::write_at(cluster, leader, &tag).and(cluster.snapshot(leader));
+    let purged = cluster.metric_in(shard, leader, "purged_index")?;
     if purged > needed {
         return Ok(());
     }
+    written?;
     Err(Problem::new("log", format!("is there from {purged} on, and the node has {needed}")))
 }
 
-/// The node may have any of the shards, so more is written than all of them keep.
-fn outrun_shards(cluster: &Cluster, away: u32) -> Outcome {
-    const ROUNDS: usize = 4;
-    let others: Vec<u32> = (1..=cluster.nodes()).filter(|node| *node != away).collect();
-    for node in others.iter().cycle().take(ROUNDS) {
-        ballast::pour(cluster, *node)?;
+/// A shard in which the node votes, and a hash tag for it. Ballast that is spread over all shards may outgrow no log.
+fn shard_at(cluster: &Cluster, node: u32) -> Result<(Option<u16>, String), Problem> {
+    if cluster.shard_of(0).is_none() {
+        return Ok((None, String::new()));
     }
-    all(&others, |node| cluster.snapshot(node))
+    let shard = voting_shard(cluster, node)?;
+    let shard = shard.ok_or_else(|| Problem::new(format!("node {node}"), "has no replica"))?;
+    Ok((Some(shard.first), marker::tag(&shard)))
+}
+
+fn voting_shard(cluster: &Cluster, node: u32) -> Result<Option<Shard>, Problem> {
+    let id = cluster.member(node)?.id;
+    Ok(cluster.shards()?.shards.into_iter().find(|shard| shard.voters.contains(&id)))
 }
 
 /// Whether a snapshot is arriving: files of it are there from the first byte to the last.

@@ -4,17 +4,17 @@
 //! Before the last one, which holds the feature level down, the first goes back to the previous version
 //! for a while. Where all nodes are current already, the same steps are a rolling restart.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::effect::{Effect, Installed, Outcome, Until, all};
+use super::marker::Marker;
 use super::processes::terminate;
 use crate::cluster::{Cluster, Problem, Target};
-use crate::wait::{retry, retry_for};
 
 /// So long clients work with each mixture of versions.
 const PAUSE: Duration = Duration::from_millis(500);
-/// For the last node to be ready, and for the level to rise.
-const WAIT_MAX: Duration = Duration::from_secs(10);
+/// For the level to rise, and for the shards to serve at the new level.
+const WAIT_MAX: Duration = Duration::from_secs(30);
 
 pub(super) fn upgrade<'a>(cluster: &'a Cluster, order: &'a [u32]) -> Installed<'a> {
     let (last, others) = order.split_last().ok_or_else(|| Problem::new("upgrade", "of nobody"))?;
@@ -29,6 +29,7 @@ pub(super) fn upgrade<'a>(cluster: &'a Cluster, order: &'a [u32]) -> Installed<'
         })
     };
     Ok(Effect::of(kind, order, undo).driven(move |until| {
+        let until = &until.with_overtime();
         let restart = |node: &u32, target| restart_as(cluster, *node, target, until);
         others.iter().try_for_each(|node| restart(node, current))?;
         if let Some(first) = others.first() {
@@ -36,7 +37,10 @@ pub(super) fn upgrade<'a>(cluster: &'a Cluster, order: &'a [u32]) -> Installed<'
             restart(first, current)?;
         }
         restart(last, current)?;
-        retry_for(WAIT_MAX, || cluster.expect_highest_level())
+        until.renewed(WAIT_MAX).retry(|| {
+            cluster.expect_highest_level()?;
+            check_shards(cluster, *last)
+        })?
     }))
 }
 
@@ -50,7 +54,25 @@ fn restart_as(cluster: &Cluster, node: u32, target: &Target, until: &Until<'_>) 
         terminate(cluster, node)?;
     }
     cluster.launch(node)?;
-    cluster.wait_ready(&[node], until.end + WAIT_MAX)?;
     // Another fault may keep somebody away for a while.
-    retry(until.end, || cluster.wait_until_well())
+    until.retry(|| {
+        cluster.wait_ready(&[node], Instant::now())?;
+        cluster.wait_until_well()?;
+        check_shards(cluster, node)
+    })?
+}
+
+/// Writes to every shard through `node` and reads the result there, so that its replicas have caught up before the next
+/// node stops. The outer error is a failed request, and the inner one a violation.
+fn check_shards(cluster: &Cluster, node: u32) -> Result<Outcome, Problem> {
+    if !cluster.options().has_shards() {
+        return Ok(Ok(()));
+    }
+    for marker in cluster.shards()?.shards.iter().map(Marker::new) {
+        marker.write(cluster, node)?;
+        if let Err(violation) = marker.verify(cluster, node)? {
+            return Ok(Err(violation));
+        }
+    }
+    Ok(Ok(()))
 }

@@ -4,7 +4,7 @@ use super::{Tls, large_data};
 use crate::check::coverage;
 use crate::client::seat::Service;
 use crate::cluster::{Disk, Mode, Options, Problem, Sample, Target};
-use crate::nemesis::{self, Plan};
+use crate::nemesis::{self, Disaster, Plan};
 use crate::workload::Row;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -118,7 +118,7 @@ impl Config {
         if self.target == Target::Etcd && !self.workload.on_etcd {
             return Err(format!("{} cannot be run against etcd", self.workload.name));
         }
-        let has_shards = self.options().has_shards();
+        let has_shards = self.has_shards();
         if !self.is_talus() && (!self.settings.is_empty() || self.tls.is_some() || has_shards) {
             return Err("settings, shards and TLS can only be given to Talus".to_owned());
         }
@@ -150,17 +150,25 @@ impl Config {
     /// Why the server would not start with the settings that were asked for beside all others.
     fn refused(&self) -> Option<Problem> {
         let asked = !self.settings.is_empty();
-        asked.then(|| self.target.refuses(&self.options().settings)).flatten()
+        asked.then(|| self.target.refuses(&self.options().settings_of(1))).flatten()
     }
 
     /// Why a fault cannot be had here.
     fn hindrance(&self, name: &str) -> Option<String> {
-        let has_shards = self.options().has_shards();
-        if let Some(why) = nemesis::unfit(name, has_shards) {
+        let options = self.options();
+        let unfit = nemesis::unfit(name, self.has_shards());
+        if let Some(why) = unfit.or_else(|| Disaster::named(name)?.unfit(&options)) {
             return Some(why.to_owned());
         }
-        if has_shards && name == "upgrade" && self.previous.is_some() {
-            return Some("the previous version may know no shards".to_owned());
+        if let Some(previous) =
+            self.previous.as_ref().filter(|_| name == "upgrade" && self.has_shards())
+        {
+            let mut settings = options.settings_of(1);
+            // A version without shards does not know this one.
+            settings.push(("shards.count".to_owned(), "1".to_owned()));
+            if let Some(why) = Target::Talus(previous.clone()).refuses(&settings) {
+                return Some(format!("the previous version does not support this run: {why}"));
+            }
         }
         let alone = Self { nemeses: vec![name.to_owned()], ..self.clone() };
         if let Err(why) = alone.plan() {
@@ -208,6 +216,11 @@ impl Config {
             clock: needs.clock(),
             env: self.env.clone(),
         }
+    }
+
+    /// Ignores the shard settings of faults, which are skipped in an unsharded run.
+    fn has_shards(&self) -> bool {
+        self.has("split") || Self { nemeses: Vec::new(), ..self.clone() }.options().has_shards()
     }
 
     fn has(&self, fault: &str) -> bool {
@@ -309,8 +322,18 @@ mod tests {
         let skipped = |config: Config| config.possible().unwrap().1.concat();
         assert!(skipped(asked(1, &["kill", "balance"])).starts_with("balance: it needs --shards"));
         assert_eq!(skipped(asked(1, &["split", "balance"])), "");
+        assert_eq!(skipped(asked(1, &["split", "node-lost"])), "node-lost: it needs --shards");
+        let small = Config { nodes: 4, ..asked(8, &["zone-lost", "node-lost", "recover"]) };
+        assert_eq!(skipped(small), "zone-lost: it needs at least five nodes");
+        let zone = ("node.zone".to_owned(), "b".to_owned());
+        assert!(asked(8, &["zone-lost"]).options().settings_of(5).contains(&zone));
+        let upgrade = |previous: &str| {
+            skipped(Config { previous: Some(previous.into()), ..asked(8, &["kill", "upgrade"]) })
+        };
+        assert_eq!(upgrade("/bin/true"), "");
+        assert!(upgrade("/bin/false").starts_with("upgrade: the previous version"));
         let watch = Config { workload: Row::named("watch").unwrap(), ..asked(8, &[]) };
-        assert!(watch.possible().unwrap_err().contains("no change feed"));
+        assert!(watch.possible().unwrap_err().contains("unsharded change feed"));
         let options = [asked(1, &[]), asked(1, &["split"]), asked(8, &["split"])];
         let options = options.map(|it| it.options()).map(|it| (it.shards, it.voters()));
         assert_eq!(options, [(None, 5), (Some(1), 3), (Some(8), 3)]);

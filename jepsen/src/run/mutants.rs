@@ -207,6 +207,30 @@ pub const MUTANTS: &[Mutant] = &[
         job("append", &["split"], 3, 30),
         &["elle"],
     ),
+    mutant(
+        "repair-only-removes",
+        "automatic repair removes the voters of a lost node without replacing them",
+        job("set", &["node-lost"], 4, 30).sharded(),
+        &["replies"],
+    ),
+    mutant(
+        "damaged-replica-keeps-its-id",
+        "a damaged replica restarts empty and votes under its old member ID",
+        job("set", &["replica-damaged"], 3, 30).sharded(),
+        &["set", "replies"],
+    ),
+    mutant(
+        "recovery-skips-log-tail",
+        "a recovery drops the entries that the survivor has logged but not applied",
+        job("set", &["recover"], 3, 30).sharded(),
+        &["set", "replies"],
+    ),
+    mutant(
+        "recovery-without-fence",
+        "a recovery neither expels nor removes the lost nodes",
+        job("set", &["recover"], 5, 30).sharded(),
+        &["set", "replies"],
+    ),
 ];
 
 /// How one mutant fared.

@@ -83,7 +83,7 @@ impl Stage<'_> {
 
     /// Clients at work while things break; findings if not all broke that was to, or a shard stays dark.
     fn load(&self, load: &Load<'_>, plan: &Plan, stop: &AtomicBool) -> Vec<Finding> {
-        let (calm, over) = (AtomicBool::new(false), AtomicBool::new(false));
+        let over = AtomicBool::new(false);
         let churn = |node| {
             let seat = Seat::pinned(load.addresses, node);
             self.among_clients(|| large_data::churn(seat, load.seed, &over))
@@ -92,10 +92,10 @@ impl Stage<'_> {
             let nodes = (1..=self.config.nodes).filter(|_| self.config.large_data);
             let churners: Vec<_> = nodes.map(|node| scope.spawn(move || churn(node))).collect();
             let conductor =
-                scope.spawn(|| nemesis::conduct(self.cluster, plan, self.recorder, &calm));
+                scope.spawn(|| nemesis::conduct(self.cluster, plan, self.recorder, stop));
             load.start(scope, || self.cluster.enter(), &over);
             wait(Duration::from_secs(self.config.seconds), stop);
-            calm.store(true, Ordering::SeqCst);
+            // Faults in overtime prolong the load.
             let mut findings = Vec::from_iter(of_nemesis(conductor.join()));
             if !self.config.nemeses.is_empty() {
                 self.heal();

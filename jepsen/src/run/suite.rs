@@ -233,6 +233,16 @@ pub const SHARDS: &[Job] = &[
     job("retries", &["split", "client-reset", "kill"], 3, 60),
     job("blocking", &["split"], 3, 20),
     job("random", &["split", "pause"], 3, 45),
+    // Repairs, recoveries and upgrades.
+    live("append", &["zone-lost"], 5, 30).sharded(),
+    live("register", &["node-lost"], 5, 30).sharded(),
+    job("append", &["node-lost", "partition", "kill"], 5, 60).sharded(),
+    job("set", &["replica-damaged", "split"], 5, 45).sharded(),
+    live("append", &["replica-damaged"], 3, 30).sharded(),
+    job("append", &["recover"], 5, 30).sharded(),
+    // The system shard also loses its quorum.
+    job("set", &["recover"], 3, 30).sharded(),
+    live("random", &["upgrade"], 4, 20).sharded(),
 ];
 
 /// Systems of which it is known how they fare, and which checker finds fault with them: a harness

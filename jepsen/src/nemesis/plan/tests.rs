@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::super::fault::{Damage, Who};
 use super::*;
 
-const LONG: Duration = Duration::from_secs(700);
+const LONG: Duration = Duration::from_secs(1000);
 
 /// All that can be done to so many nodes.
 fn all(nodes: u32, liveness: bool) -> Vec<String> {
@@ -181,6 +181,22 @@ fn nothing_makes_a_majority_of_the_clock_that_is_ahead_or_lets_the_level_rise_ea
     }
 }
 
+#[test]
+fn a_disaster_runs_alone_and_deletes_a_replica_only_if_the_quorum_may_fail() {
+    use Disaster::{ReplicaCorrupted, ReplicaDeleted};
+    for (liveness, first) in [(false, ReplicaDeleted), (true, ReplicaCorrupted)] {
+        let faults = named(&["replica-damaged", "kill", "split"]);
+        let steps = Plan::of_shards(1, &faults, LONG, 5, 3, liveness).unwrap().steps;
+        let mut kinds = Vec::new();
+        for step in &steps {
+            let Fault::Disaster { kind, .. } = step.fault else { continue };
+            assert!(steps.iter().all(|other| other == step || !other.overlaps(step)), "{step:?}");
+            kinds.push(kind);
+        }
+        assert_eq!(kinds[..3], [first, ReplicaCorrupted, first]);
+    }
+}
+
 /// How many nodes are broken at most while both this step and others last.
 fn broken(plan: &Plan, at: Duration) -> Option<usize> {
     let during = plan.steps.iter().filter(|step| step.start <= at && at < step.end);
@@ -207,7 +223,8 @@ fn liveness_never_takes_a_majority() {
                     let mut others = others.map(|other| (other.start, other.end));
                     assert!(others.all(|(start, end)| end <= step.start || start >= step.end));
                     let alone = ["member", "transfer", "upgrade", "replace"];
-                    assert!(alone.contains(&step.fault.name()), "{step:?}");
+                    let name = step.fault.name();
+                    assert!(alone.contains(&name) || Disaster::named(name).is_some(), "{step:?}");
                 }
             }
         }
