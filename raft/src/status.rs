@@ -121,7 +121,7 @@ impl Status {
         Self {
             node: metrics.id,
             role: role(metrics),
-            leader: metrics.current_leader,
+            leader: metrics.current_leader.filter(|id| *id != crate::recovery::NO_MEMBER),
             term: metrics.current_term,
             last_log: metrics.last_log_index.unwrap_or(0),
             committed: index(&committed),

@@ -43,6 +43,8 @@ impl Preflight {
             |it: &MemberView| it.state.takes_part() && !(is_drain && it.state == State::Drained);
         let before = facts.tolerance(there);
         let (goes, comes) = action.votes();
+        let replaces_standby = goes.and_then(|id| facts.member(id)).is_some_and(|it| it.standby);
+        let comes = comes.filter(|_| !replaces_standby);
         let removed = goes.filter(|_| !matches!(action, Action::Demote { .. }));
         let up = Vec::from_iter(facts.members.iter().filter(|it| there(it)).map(|it| it.id));
         let mut shards = facts.replace_shards(Vec::new());

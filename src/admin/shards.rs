@@ -91,7 +91,7 @@ pub enum Reshard {
     CancelMove,
 }
 
-/// A split request. Set exactly one field.
+/// A split request. Set exactly one of `shards` and `at`.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Split {
@@ -99,13 +99,17 @@ pub struct Split {
     pub shards: Option<usize>,
     /// First slot of the new shard.
     pub at: Option<u16>,
+    /// Allows the first split while the change backlog is enabled. Redis replicas are disconnected, and change feed
+    /// consumers must support shards.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keep_backlog: bool,
 }
 
 impl Split {
-    fn asked(self) -> Result<Reshard, Refusal> {
-        match self {
-            Split { shards: Some(count), at: None } => Ok(Reshard::SplitInto(count)),
-            Split { shards: None, at: Some(slot) } => Ok(Reshard::SplitAt(slot)),
+    fn asked(&self) -> Result<Reshard, Refusal> {
+        match (self.shards, self.at) {
+            (Some(count), None) => Ok(Reshard::SplitInto(count)),
+            (None, Some(slot)) => Ok(Reshard::SplitAt(slot)),
             _ => Err(Refusal::new(Code::BadRequest, "set exactly one of `shards` and `at`")),
         }
     }
@@ -151,7 +155,8 @@ pub(super) async fn shards(State(backend): Backend) -> Output<ShardsView> {
     (status = 503, body = Refusal),
 ))]
 pub(super) async fn split(State(backend): Backend, split: Input<Split>) -> Output<Done> {
-    Ok(Json(backend.reshard(split?.0.asked()?).await?))
+    let split = split?.0;
+    Ok(Json(backend.reshard_with(split.asked()?, split.keep_backlog).await?))
 }
 
 /// Dry run: returns what a split would change, or why it would be refused.
@@ -165,7 +170,8 @@ pub(super) async fn preview_split(
     State(backend): Backend,
     split: Input<Split>,
 ) -> Output<SplitPreview> {
-    Ok(Json(backend.preview_split(split?.0.asked()?).await?))
+    let split = split?.0;
+    Ok(Json(backend.preview_split(split.asked()?, split.keep_backlog).await?))
 }
 
 /// Moves replicas until the nodes are balanced.

@@ -10,7 +10,7 @@ use super::change::Request;
 use super::client::Client;
 use super::table::{self, Align, known, short, size};
 use talus_admin::failure::Failure;
-use talus_admin::shards::{Condition, Move, ShardView, ShardsView};
+use talus_admin::shards::{Condition, Move, ShardView, ShardsView, Split};
 
 /// Between two looks at what is waited for.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -25,6 +25,10 @@ pub enum Reshard {
     Split {
         #[command(flatten)]
         place: Place,
+        /// Allow the first split while the change backlog is enabled. Redis replicas are disconnected, and change
+        /// feed consumers must support shards
+        #[arg(long)]
+        keep_backlog: bool,
         /// List what the split would change, or why it would be refused, without making it
         #[arg(long)]
         dry_run: bool,
@@ -84,10 +88,10 @@ impl Reshard {
     /// What is to be asked of the cluster; nothing if the moves are only shown.
     pub fn request(&self) -> Option<Request> {
         Some(match self {
-            Self::Split { place: Place { shards, at }, .. } => (
+            Self::Split { place: Place { shards, at }, keep_backlog, .. } => (
                 Method::POST,
                 "/v1/shards/split".into(),
-                Some(json!({ "shards": shards, "at": at })),
+                Some(json!(Split { shards: *shards, at: *at, keep_backlog: *keep_backlog })),
             ),
             Self::Balance { start: true, .. } => (Method::POST, "/v1/shards/balance".into(), None),
             Self::Balance { pause: true, .. } => {

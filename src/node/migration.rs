@@ -77,7 +77,7 @@ impl Migration<'_> {
 
 fn load(replica: &Replica) -> Option<(Plan, Progress)> {
     let loaded = Progress::load(&replica.current.load().view(0, 0));
-    loaded.unwrap_or_else(|fault| talus_base::fault::fatal(&fault))
+    loaded.unwrap_or_else(|fault| talus_server::damage::stop_node(replica, &fault))
 }
 
 fn keyring(server: &Server) -> Keyring {

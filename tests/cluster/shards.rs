@@ -589,6 +589,9 @@ fn what_cannot_be_done_with_shards_is_refused() {
     let cluster = Cluster::start(1);
     let node = &cluster.nodes[0];
     node.expect(&["balance", "--start"], 3, &["split it first"]);
+    assert_eq!(node.say("TALUS BACKLOG 1000000"), "OK");
+    node.expect(&["split", "--at", "7"], 3, &["backlog"]);
+    assert_eq!(node.say("TALUS BACKLOG 0"), "OK");
     node.expect(&["split", "--at", "16384"], 3, &["between 1 and 16383"]);
     node.expect(&["split", "--at", "7"], 0, &["0-6", "7-16383"]);
     node.expect(&["split", "--shards", "1"], 3, &["do not merge"]);

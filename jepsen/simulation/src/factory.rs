@@ -87,6 +87,11 @@ impl ReplicaFactory for Factory {
         self.boot.common.laws.of(shard).lock().deleted(member);
     }
 
+    /// No simulated fault damages a replica, so a repair would hide a bug.
+    fn report_damage(&self, event: talus_base::telemetry::history::Event) {
+        (self.boot.on_fault)(&event.text);
+    }
+
     fn stop_node(&self, error: &io::Error) {
         (self.boot.on_fault)(&error.to_string());
     }

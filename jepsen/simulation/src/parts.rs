@@ -12,9 +12,9 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use proto::node::v1::cluster_server::{Cluster, ClusterServer};
 use proto::node::v1::{
-    AdminReply, AdminRequest, ForwardRequest, JoinReply, JoinRequest, Nothing, PublishRequest,
-    ReadReply, ReadRequest, Route, StatusReply, StatusRequest, SubscriptionsReply,
-    SubscriptionsRequest,
+    AdminReply, AdminRequest, BacklogRequest, ExportRequest, ForwardRequest, JoinReply,
+    JoinRequest, Nothing, PublishRequest, ReadReply, ReadRequest, Route, StatusReply,
+    StatusRequest, SubscriptionsReply, SubscriptionsRequest,
 };
 use raft::log::{Flushed, LogWork, Wal, WalOptions};
 use raft::{
@@ -278,6 +278,8 @@ type Answer<T> = Result<Response<T>, Status>;
 impl Cluster for Forwarding {
     type ForwardStream = ForwardStream;
     type MonitorStream = talus_server::MonitorStream;
+    type ExportStream = talus_server::ExportStream;
+    type BacklogStream = talus_server::BacklogStream;
     type ChangesStream = talus_server::shards::ChangesStream;
 
     async fn forward(
@@ -294,6 +296,14 @@ impl Cluster for Forwarding {
     }
 
     async fn changes(&self, _: Request<Route>) -> Answer<Self::ChangesStream> {
+        Err(Status::unimplemented("simulated"))
+    }
+
+    async fn export(&self, _: Request<Streaming<ExportRequest>>) -> Answer<Self::ExportStream> {
+        Err(Status::unimplemented("simulated"))
+    }
+
+    async fn backlog(&self, _: Request<BacklogRequest>) -> Answer<Self::BacklogStream> {
         Err(Status::unimplemented("simulated"))
     }
 

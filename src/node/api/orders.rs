@@ -99,8 +99,8 @@ impl Order {
             Self::FindBackup { .. } => 10,
             Self::Votes { .. } => 3,
             Self::Recover(step) => step.limit_s(),
-            Self::ScheduleBackups { .. } => 45,
-            Self::Preflight { .. } | Self::Condemn { .. } | Self::SetAside { .. } => 30,
+            Self::ScheduleBackups { .. } | Self::Preflight { .. } => 45,
+            Self::Condemn { .. } | Self::SetAside { .. } => 30,
             Self::Rejoin { .. } | Self::Finalize => 45,
             Self::Verify { .. } | Self::Compare { .. } => verify::DIGEST_MAX.as_secs(),
         })

@@ -39,9 +39,12 @@ pub(crate) async fn claim(shards: &Shards, portion: &Portion) -> Result<bool, St
         return Err("this node is still a learner".into());
     }
     let name = format!("{STARTS}/{}", portion.number);
+    // A recovery can cover several missing parts with one shard.
+    let first = portion.slots().start;
+    let is_served = shards.map().row_of(first).is_some_and(|(_, row)| first < row.end);
     let version = match read_note::<NodeId>(shards, &name) {
         Some((_, holder)) if holder == node => return Ok(true),
-        _ if shards.map().rows.contains_key(&portion.slots().start) => return Ok(false),
+        _ if is_served => return Ok(false),
         Some((_, holder)) if status.members.contains_key(&holder) => {
             return Err(format!("node {holder} has the same part; remove that node if it is lost"));
         }

@@ -389,9 +389,9 @@ impl Parts {
         let me = old.identity.node;
         server.check_unsplit("REPLICAOF NO ONE")?;
         if !old.is_removed() {
-            if old.consensus.status().voters.contains(&me) {
+            if old.consensus.status().is_full_member(me) {
                 return Err(refused(
-                    "this node is a voter; demote it first, because it counts towards the quorum",
+                    "this node is a voter or a standby; demote it first, because the quorum can depend on it",
                 ));
             }
             leave(&old).await;

@@ -84,7 +84,7 @@ pub(crate) async fn stop(server: &Arc<Server>, parts: &Parts) {
     let replica = server.replica.load_full();
     if !replica.wal.awaits_room() {
         // Else leaderships would come back meanwhile.
-        replica.consensus.set_drained(server.is_split());
+        replica.consensus.set_stopping(server.is_split());
         hand_over(server).await;
     }
     parts.close(&replica).await;

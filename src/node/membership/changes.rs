@@ -272,7 +272,7 @@ fn concerned_if_applied(action: &Action, status: &Status) -> Option<NodeId> {
 
 /// Whom an action concerns, if the members are as it wants them.
 fn concerned_if_done(action: &Action, status: &Status) -> Option<NodeId> {
-    let is_voter = |id: &NodeId| status.voters.contains(id);
+    let is_full = |id: &NodeId| status.is_full_member(*id);
     // An id is an index of the log: one beyond it was mistyped, not removed.
     let is_gone = |id: &NodeId| !status.members.contains_key(id) && *id <= status.last_log;
     let is_at = |id: &&NodeId, new: &NewMember| {
@@ -285,7 +285,7 @@ fn concerned_if_done(action: &Action, status: &Status) -> Option<NodeId> {
             status.learners.get(id).filter(|_| !status.is_full_member(*id))
         }
         Action::Remove { id, .. } => is_gone(id).then_some(id),
-        Action::Replace { id, with, .. } => (is_gone(id) && is_voter(with)).then_some(with),
+        Action::Replace { id, with, .. } => (is_gone(id) && is_full(with)).then_some(with),
         Action::Transfer { to } => to.as_ref().filter(|_| status.leader == *to),
         Action::Drain { .. } | Action::Undrain { .. } | Action::Rebuild { .. } => None,
     };

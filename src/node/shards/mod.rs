@@ -10,6 +10,7 @@
 //!
 //! So whatever is cut short is finished by whoever leads next.
 
+mod backlog;
 mod balance;
 mod context;
 mod host;

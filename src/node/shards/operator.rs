@@ -7,7 +7,7 @@ use std::time::Duration;
 use raft::{NodeId, node_of};
 use storage::SLOTS;
 
-use super::{balance, catch_up, change_plan, planner};
+use super::{backlog, balance, catch_up, change_plan, planner};
 use crate::api::backend::facts;
 use talus_admin::shards::{Condition, Reshard, ShardView, ShardsView, SplitPreview};
 use talus_admin::{ClusterFacts, Code, Done, Refusal};
@@ -133,7 +133,7 @@ fn only_shard(server: &Server) -> ShardView {
 }
 
 /// Changes the plan as asked.
-pub async fn reshard(server: &Server, asked: Reshard) -> Result<Done, Refusal> {
+pub async fn reshard(server: &Server, asked: Reshard, keep_backlog: bool) -> Result<Done, Refusal> {
     let shards = server.shards.load_full();
     catch_up(&shards).await?;
     if !matches!(asked, Reshard::SplitInto(_) | Reshard::SplitAt(_)) && !server.is_split() {
@@ -143,7 +143,10 @@ pub async fn reshard(server: &Server, asked: Reshard) -> Result<Done, Refusal> {
         )
         .help("split it first with `talus cluster split`"));
     }
-    change_plan(&shards, |plan| change(server, &shards.map(), plan, asked)).await?;
+    if keep_backlog {
+        backlog::consent(&shards).await?;
+    }
+    change_plan(&shards, |plan| change(server, &shards.map(), plan, asked, keep_backlog)).await?;
     let map = shards.map();
     let message = match asked {
         Reshard::SplitInto(_) | Reshard::SplitAt(_) => {
@@ -169,16 +172,20 @@ const CHANGES_OF_THE_FIRST_SPLIT: [&str; 4] = [
     "Redis replicas are disconnected, and storage.rdb_file is no longer written.",
     "SWAPDB, DEBUG DIGEST, REPLICAOF on a member, Pika's range scans and restores with --to-index become unavailable.",
     "Backups and exports take one snapshot per shard, and fencing tokens are ordered only within a slot.",
-    "The change feed is ordered only per key, and live migration requires a Redis Cluster as its source. Both need feature level 5.",
+    "The change feed is ordered only per key and its entries gain a slot range; live migration requires a Redis Cluster as its source. Both need feature level 5.",
 ];
 
 /// Applies a split request to a copy of the plan, with the checks of the real request.
-pub async fn preview_split(server: &Server, asked: Reshard) -> Result<SplitPreview, Refusal> {
+pub async fn preview_split(
+    server: &Server,
+    asked: Reshard,
+    keep_backlog: bool,
+) -> Result<SplitPreview, Refusal> {
     let shards = server.shards.load_full();
     catch_up(&shards).await?;
     let map = shards.map();
     let mut plan = map.plan.clone();
-    change(server, &map, &mut plan, asked)?;
+    change(server, &map, &mut plan, asked, keep_backlog)?;
     let splits = Vec::from_iter(&plan.splits - &map.plan.splits);
     let first = CHANGES_OF_THE_FIRST_SPLIT.into_iter().filter(|_| map.rows.is_empty());
     let changes = CHANGES_OF_EVERY_SPLIT.into_iter().chain(first).filter(|_| !splits.is_empty());
@@ -186,7 +193,13 @@ pub async fn preview_split(server: &Server, asked: Reshard) -> Result<SplitPrevi
     Ok(SplitPreview { shards: firsts(&map, &plan).len(), splits, changes })
 }
 
-fn change(server: &Server, map: &Map, plan: &mut Plan, asked: Reshard) -> Result<(), Refusal> {
+fn change(
+    server: &Server,
+    map: &Map,
+    plan: &mut Plan,
+    asked: Reshard,
+    keep_backlog: bool,
+) -> Result<(), Refusal> {
     let known = firsts(map, plan);
     let new = match asked {
         Reshard::SplitInto(count) if count < known.len() => {
@@ -218,7 +231,7 @@ fn change(server: &Server, map: &Map, plan: &mut Plan, asked: Reshard) -> Result
             format!("a cluster has at most {SHARDS_MAX} shards"),
         ));
     }
-    check_splittable(&server.shards.load()).map(|()| plan.splits.extend(new))
+    check_splittable(&server.shards.load(), keep_backlog).map(|()| plan.splits.extend(new))
 }
 
 /// The first slots of all shards, once the plan is carried out.
@@ -227,7 +240,7 @@ fn firsts(map: &Map, plan: &Plan) -> BTreeSet<u16> {
 }
 
 /// What knows one log only has to end before the first split.
-pub fn check_splittable(shards: &Shards) -> Result<(), Refusal> {
+pub fn check_splittable(shards: &Shards, keep_backlog: bool) -> Result<(), Refusal> {
     let store = shards.system.current.load_full();
     let (level, view) = (store.level(), store.view(0, 0));
     let (why, help) = if follow::is_on(&view).unwrap_or(true) {
@@ -240,6 +253,12 @@ pub fn check_splittable(shards: &Shards) -> Result<(), Refusal> {
         (
             "the backlog for Redis replicas and the change feed is enabled",
             "disable it with TALUS BACKLOG 0, or finalize the upgrade to feature level 5",
+        )
+    } else if !keep_backlog && !matches!(view.backlog(), Ok(None)) {
+        (
+            "the backlog for Redis replicas and the change feed is enabled",
+            "disable it with TALUS BACKLOG 0, or run `talus cluster split` with --keep-backlog, which \
+             disconnects Redis replicas and changes the order and format of change feed entries",
         )
     } else {
         return Ok(());
