@@ -175,7 +175,7 @@ async fn log_addresses<S: StateMachine>(inner: Weak<Inner<S>>) {
     }
 }
 
-/// Has a snapshot taken when the last one holds little but garbage, or any while room is short; also of the same state.
+/// Has a snapshot taken when the last one holds much garbage, or any while room is short; also of the same state.
 async fn renew<S: StateMachine>(inner: Weak<Inner<S>>, snapshots: Arc<Snapshots>) {
     let (mut looked, mut pause) = (Instant::now(), PERIOD);
     loop {

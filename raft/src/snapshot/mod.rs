@@ -39,6 +39,8 @@ pub(crate) use manifest::Manifest;
 const DATA: &str = "data";
 /// Less than this is not worth a new snapshot.
 const STALE_BYTES_MIN: u64 = 16 << 20;
+/// This much is worth one however large the store is.
+const STALE_BYTES_MAX: u64 = 1 << 30;
 /// Between two attempts that find no room.
 const PAUSE: Duration = Duration::from_millis(250);
 
@@ -172,7 +174,7 @@ impl Snapshots {
     pub fn is_stale(&self) -> io::Result<bool> {
         let Some(current) = self.current() else { return Ok(false) };
         let (alone, all) = files::held_alone(&current.data())?;
-        Ok(alone >= STALE_BYTES_MIN && alone >= all / 2)
+        Ok(alone >= (all / 2).clamp(STALE_BYTES_MIN, STALE_BYTES_MAX))
     }
 
     /// Whether it is much larger than a state machine with so many bytes of files. It need not be stale for that: after a

@@ -294,3 +294,19 @@ fn files_that_only_the_snapshot_has_make_it_stale() {
     fs::remove_file(store.join("1.sst")).expect("removes");
     assert!(snapshots.is_stale().expect("looks"));
 }
+
+#[test]
+fn a_large_snapshot_is_stale_with_a_small_share_of_garbage() {
+    let (dir, snapshots) = open();
+    snapshots.build(checkpointer(5), applied_in).expect("builds");
+    let data = snapshots.current().expect("was built").data();
+    for (name, gibibytes) in [("1.sst", 1), ("2.sst", 29)] {
+        // Sparse, so that it takes no disk space.
+        let file = fs::File::create(data.join(name)).expect("creates");
+        file.set_len(gibibytes << 30).expect("grows");
+        fs::hard_link(data.join(name), dir.path().join(name)).expect("links");
+    }
+    assert!(!snapshots.is_stale().expect("looks"));
+    fs::remove_file(dir.path().join("1.sst")).expect("removes");
+    assert!(snapshots.is_stale().expect("looks"));
+}
