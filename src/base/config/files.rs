@@ -24,9 +24,22 @@ impl Config {
         // A backup is opened as a store, too.
         let backup_files =
             if self.backup.location.is_empty() { 0 } else { storage::OPEN_FILES_MAX };
-        let data_files = u64::from(self.storage.open_files_max) + backup_files as u64;
+        let data_files = self.reserved_store_files() + backup_files as u64;
         let handshakes = (self.tls_bindings().len() * HANDSHAKES_MAX) as u64;
         log_files + data_files + handshakes + u64::from(self.admin.connections_max) + SUNDRY
+    }
+
+    /// Clients give way to this many SST files. More are opened only if the hard limit allows both.
+    fn reserved_store_files(&self) -> u64 {
+        u64::from(self.storage.open_files_max).min(storage::OPEN_FILES_MAX as u64)
+    }
+
+    /// The limit at which all clients and the files of `stores` stores fit.
+    fn wanted_files(&self, stores: u64) -> u64 {
+        let others = self.own_files() - self.reserved_store_files();
+        others
+            + u64::from(self.server.clients_max)
+            + stores * u64::from(self.storage.open_files_max)
     }
 
     /// Raises this process's limit of open files to what is needed, as far as that is allowed;
@@ -34,7 +47,7 @@ impl Config {
     pub fn provide_files(&self) -> u32 {
         let own = self.own_files();
         let clients = self.server.clients_max;
-        let limit = raise_limit(own + u64::from(clients));
+        let limit = raise_limit(self.wanted_files(1));
         u32::try_from(limit.saturating_sub(own)).map_or(clients, |fit| fit.min(clients))
     }
 
@@ -42,15 +55,13 @@ impl Config {
     #[doc(hidden)]
     pub fn files_for_stores(&self) -> usize {
         let hard_limit = getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX);
-        let others = self.own_files() - u64::from(self.storage.open_files_max);
-        hard_limit.saturating_sub(others + u64::from(self.server.clients_max)) as usize
+        hard_limit.saturating_sub(self.wanted_files(0)).max(self.reserved_store_files()) as usize
     }
 }
 
 /// Raises the limit of a node that has so many stores more, as far as that is allowed.
 pub fn provide_for_stores(config: &Config, stores: usize) {
-    let more = stores as u64 * u64::from(config.storage.open_files_max);
-    raise_limit(config.own_files() + u64::from(config.server.clients_max) + more);
+    raise_limit(config.wanted_files(1 + stores as u64));
 }
 
 /// Raises the limit of a process that opens one store and serves nobody, as far as that is allowed.
@@ -69,5 +80,19 @@ fn raise_limit(wanted: u64) -> u64 {
     match setrlimit(Resource::Nofile, Rlimit { current: Some(target), maximum }) {
         Ok(()) => target,
         Err(_) => soft,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_covers_a_large_shard_without_displacing_clients() {
+        let (default, mut small) = (Config::default(), Config::default());
+        small.storage.open_files_max = 512;
+        assert_eq!(default.own_files(), small.own_files());
+        let files = default.wanted_files(1) - default.wanted_files(0);
+        assert!(files * (32 << 20) >= 100 << 30, "{files} files do not hold 100 GiB");
     }
 }

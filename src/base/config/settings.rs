@@ -277,7 +277,7 @@ settings! {
         memtable_bytes: Bytes = "32mb" .within(MB, 4 * GB);
         /// Maximum number of SST files that each shard keeps open. A file holds about 32mb; reads from other
         /// files reopen them. Shards get fewer if the hard limit on open files (`ulimit -Hn`) is too low.
-        open_files_max: u32 = "512" .within(32, 1_000_000);
+        open_files_max: u32 = "4096" .within(32, 1_000_000);
         /// Strings up to this length are stored with their key. Longer strings are stored in chunks.
         inline_bytes_max: Bytes = "64kb" .within(64, storage::INLINE_BYTES_MAX);
         /// Interval between checks for expired keys. A sweep continues until none are left.
