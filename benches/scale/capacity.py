@@ -7,6 +7,7 @@ Each step starts the node on DIR/node and ends with kill -9, so a later call can
   verify    read a sample of the keys and compare their values
   replica   add a replica under the same memory limit, verify it and remove it
   delete    delete every second key and wait until the disk space is free
+  split=N   split the cluster into N shards
 """
 
 import argparse
@@ -19,6 +20,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
+from urllib.request import urlopen
 
 from servers import Server, bulk, encode, memory_limit, run, wait_for
 
@@ -55,6 +57,17 @@ def verify(node: Server, numbers: range) -> None:
         sample = random.Random(seed).choices(numbers, k=100)
         replies = node.send(encode(["GET", key(number)] for number in sample))
         expect(replies, b"".join(bulk(value(number)) for number in sample))
+
+
+def change_cluster(talus: str, node: Server, *words: str) -> None:
+    command = [talus, "cluster", *words, "--url", f"http://127.0.0.1:{node.port + 1}"]
+    subprocess.run(command, check=True, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL)
+
+
+def pinned_mib(node: Server) -> float:
+    """Index and filter blocks that the block cache cannot evict."""
+    with urlopen(f"http://127.0.0.1:{node.port + 1}/metrics") as page:
+        return float(page.read().partition(b"\ntalus_store_pinned_bytes ")[2].split()[0]) / 2**20
 
 
 @dataclass
@@ -123,9 +136,7 @@ class Step:
         with self.start("replica", port, "--join", f"127.0.0.1:{node.port}", "--replica") as it:
             verify(it, stored_keys(node))
             peak = it.peak_memory_mib()
-        url = f"http://127.0.0.1:{node.port + 1}"
-        remove = [self.args.talus, "cluster", "remove", f"127.0.0.1:{port}", "--url", url]
-        subprocess.run(remove, check=True, stdout=subprocess.DEVNULL)
+        change_cluster(self.args.talus, node, "remove", f"127.0.0.1:{port}")
         shutil.rmtree(self.args.dir / "replica")
         return peak
 
@@ -142,12 +153,15 @@ class Step:
                     replica = f"; replica {self.replica(node)}"
                 case ["delete"]:
                     self.delete(node)
+                case ["split", shards]:
+                    change_cluster(self.args.talus, node, "split", "--shards", shards)
                 case _:
                     raise SystemExit(f"unknown step {step!r}; see --help")
             return (
                 f"| {step} | {ready - begun:.1f} | {time.monotonic() - ready:.0f} "
                 f"| {node.cpu_seconds():.0f} | {self.longest_wait_s:.1f} "
-                f"| {node.peak_memory_mib()}{replica} | {self.disk_gb():.1f} | {self.peak_gb:.1f} |"
+                f"| {node.peak_memory_mib()}{replica} | {self.disk_gb():.1f} | {self.peak_gb:.1f} "
+                f"| {node.open_files()} | {pinned_mib(node):.1f} |"
             )
 
 
@@ -164,7 +178,7 @@ def main() -> None:
     args = parser.parse_args()
     args.dir.mkdir(parents=True, exist_ok=True)
     print("| Step | Start, s | Time, s | CPU, s | Longest write, s | Peak RSS, MiB ", end="")
-    print("| Disk, GB | Peak disk, GB |\n|---" + "|--:" * 7 + "|")
+    print("| Disk, GB | Peak disk, GB | Open files | Pinned, MiB |\n|---" + "|--:" * 9 + "|")
     for step in args.steps:
         print(Step(args).measure(step), flush=True)
 
