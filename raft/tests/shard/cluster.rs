@@ -29,6 +29,9 @@ async fn followers_refuse_and_name_the_leader() {
     let nodes = three(Options::default()).await;
     let position = leader(&nodes).await;
     let follower = &nodes[(position + 1) % 3];
+    // A follower hears from the leader before it has the membership entry that names it.
+    let applied = |node: &TestNode| node.consensus.status().applied;
+    eventually("the follower's log", || applied(follower) >= applied(&nodes[position])).await;
     let refused = WriteError::NotLeader { leader: Some(nodes[position].id()) };
     assert_eq!(follower.write("x").await, Err(refused));
     let options = Options { command_bytes_max: 3, ..Options::default() };
