@@ -105,8 +105,7 @@ pub struct Shared {
     stores: Arc<AtomicU32>,
     open: Arc<AtomicU32>,
     budget: Budget,
-    open_files_per_store: usize,
-    open_files_total: usize,
+    open_files: Arc<dyn Fn(usize) -> usize + Send + Sync>,
 }
 
 /// One of the stores that share a budget.
@@ -171,8 +170,7 @@ impl Shared {
             stores: Arc::default(),
             open: Arc::default(),
             budget,
-            open_files_per_store: OPEN_FILES_MAX,
-            open_files_total: usize::MAX,
+            open_files: Arc::new(|_| OPEN_FILES_MAX),
         }
     }
 
@@ -182,16 +180,16 @@ impl Shared {
         Self { usage: Arc::new(UsageTable::new(keys, now)), ..self }
     }
 
-    /// Limits the open table files of each store, and of all stores together.
+    /// Limits the open table files of each store. `limit` gets the number of stores when one is opened.
     #[doc(hidden)]
     #[must_use]
-    pub fn with_open_files(self, per_store: usize, total: usize) -> Self {
-        Self { open_files_per_store: per_store, open_files_total: total, ..self }
+    pub fn with_open_files(self, limit: impl Fn(usize) -> usize + Send + Sync + 'static) -> Self {
+        Self { open_files: Arc::new(limit), ..self }
     }
 
     /// How many table files each of `stores` stores may keep open.
     pub(crate) fn open_files(&self, stores: usize) -> usize {
-        self.open_files_per_store.min(self.open_files_total / stores).max(OPEN_FILES_MIN)
+        (self.open_files)(stores).max(OPEN_FILES_MIN)
     }
 
     /// Whether the block cache can pin the indexes and filters of all open files of `stores` stores.
@@ -237,15 +235,12 @@ mod tests {
             [1, 2, 3, 64].map(|it| shared.holds_all_filters(it)),
             [true, true, false, false]
         );
-        assert!(!shared.with_open_files(2000, usize::MAX).holds_all_filters(1));
+        assert!(!shared.with_open_files(|_| 2000).holds_all_filters(1));
     }
 
     #[test]
-    fn stores_share_the_limit_of_open_files() {
-        let shared = shared().with_open_files(2000, 6400);
-        assert_eq!(
-            [1, 3, 4, 100, 1000].map(|it| shared.open_files(it)),
-            [2000, 2000, 1600, 64, 32]
-        );
+    fn each_store_keeps_a_minimum_of_open_files() {
+        let shared = shared().with_open_files(|stores| 6400 / stores);
+        assert_eq!([4, 100, 1000].map(|it| shared.open_files(it)), [1600, 64, 32]);
     }
 }

@@ -54,6 +54,17 @@ fn a_low_hard_limit_of_open_files_lowers_the_number_of_clients() {
     assert!(!node.has_ended());
 }
 
+#[test]
+fn maxclients_cannot_grow_into_the_open_files_of_the_store() {
+    let dir = tempfile::tempdir().unwrap();
+    let args = ["--set=server.clients_max=100", "--set=storage.open_files_max=2500"];
+    let node = Node::start_after("ulimit -n 4000", dir.path(), &args);
+    assert_eq!(node.ask(&["CONFIG", "SET", "maxclients", "500"]), Reply::OK);
+    let reply = node.ask(&["CONFIG", "SET", "maxclients", "2000"]);
+    assert!(matches!(&reply, Reply::Error(it) if it.to_string().contains("try with")), "{reply:?}");
+    assert_eq!(config(&node, "maxclients"), "500");
+}
+
 fn node(args: &[&str]) -> (tempfile::TempDir, Node) {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::start(dir.path(), &[&["--set=raft.write_timeout_ms=80000"], args].concat());

@@ -45,17 +45,23 @@ impl Config {
     /// Raises this process's limit of open files to what is needed, as far as that is allowed;
     /// how many clients fit then, at most `server.clients_max`.
     pub fn provide_files(&self) -> u32 {
-        let own = self.own_files();
+        self.provide_files_with(0)
+    }
+
+    /// As [`Self::provide_files`], once the stores have been granted `store_files` in total.
+    pub(super) fn provide_files_with(&self, store_files: u64) -> u32 {
+        let own = self.own_files() + store_files.saturating_sub(self.reserved_store_files());
         let clients = self.server.clients_max;
-        let limit = raise_limit(self.wanted_files(1));
+        let limit = raise_limit(self.wanted_files(1).max(own + u64::from(clients)));
         u32::try_from(limit.saturating_sub(own)).map_or(clients, |fit| fit.min(clients))
     }
 
-    /// The open files that the hard limit leaves for the stores of all shards.
-    #[doc(hidden)]
-    pub fn files_for_stores(&self) -> usize {
+    /// The open files that the hard limit leaves for each of `stores` stores.
+    pub(super) fn files_per_store(&self, stores: u64) -> u64 {
         let hard_limit = getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX);
-        hard_limit.saturating_sub(self.wanted_files(0)).max(self.reserved_store_files()) as usize
+        let total =
+            hard_limit.saturating_sub(self.wanted_files(0)).max(self.reserved_store_files());
+        (total / stores).min(self.storage.open_files_max.into())
     }
 }
 

@@ -33,6 +33,8 @@ struct SourcesKept {
     options: Vec<(String, String, String)>,
     /// Already reported.
     warnings: Vec<String>,
+    /// Open files granted to the stores. RocksDB keeps them, so clients cannot have them later.
+    store_files: u64,
 }
 
 /// Where `server.clients_max` comes from once it has been lowered.
@@ -98,6 +100,7 @@ impl Live {
             file: loaded.file,
             options: loaded.options,
             warnings: loaded.warnings,
+            store_files: 0,
         };
         Live(Arc::new(Shared {
             current: ArcSwap::from_pointee(loaded.config),
@@ -159,7 +162,7 @@ impl Live {
             let name = pairs.first().map_or("", |(name, _)| name);
             return Err(refused(name, problem.message.clone()));
         }
-        self.provide_more_files(&config)?;
+        self.provide_more_files(&config, sources.store_files)?;
         for setting in targets.iter().filter_map(Target::setting).filter(|setting| setting.is_live)
         {
             sources.origins[index_of(setting)] = Origin::Client;
@@ -201,7 +204,7 @@ impl Live {
             problems if problems.is_empty() => accept(&config)?,
             problems => return Err(in_one_line(problems)),
         }
-        self.provide_more_files(&config)
+        self.provide_more_files(&config, sources.store_files)
             .map_err(|_| "server.clients_max exceeds the limit on open files")?;
         sources.origins = origins;
         for warning in read.warnings.iter().filter(|it| !sources.warnings.contains(it)) {
@@ -213,9 +216,18 @@ impl Live {
         Ok(differences)
     }
 
-    fn provide_more_files(&self, config: &Config) -> Result<(), SetError> {
+    fn provide_more_files(&self, config: &Config, store_files: u64) -> Result<(), SetError> {
         let files = |config: &Config| config.own_files() + u64::from(config.server.clients_max);
-        if files(config) > files(&self.now()) { provide_files(config) } else { Ok(()) }
+        if files(config) > files(&self.now()) { provide_files(config, store_files) } else { Ok(()) }
+    }
+
+    /// Reserves open files for `stores` stores, and returns the limit for each.
+    #[doc(hidden)]
+    pub fn reserve_store_files(&self, stores: usize) -> usize {
+        let mut sources = self.0.sources.lock();
+        let each = self.now().files_per_store(stores as u64);
+        sources.store_files = sources.store_files.max(each * stores as u64);
+        each as usize
     }
 
     /// Admits fewer clients, because more do not fit in what the operating system allows.
@@ -338,8 +350,8 @@ fn targets(pairs: &[(String, String)]) -> Result<Vec<Target>, SetError> {
 }
 
 /// As many clients as `config` admits, or Redis's refusal.
-fn provide_files(config: &Config) -> Result<(), SetError> {
-    let fit = config.provide_files();
+fn provide_files(config: &Config, store_files: u64) -> Result<(), SetError> {
+    let fit = config.provide_files_with(store_files);
     if fit == config.server.clients_max {
         return Ok(());
     }

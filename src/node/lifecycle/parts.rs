@@ -89,9 +89,9 @@ impl Parts {
             .map_err(|error| Failure::new(format!("cannot start threads: {error}")))?;
         let peers = tls.peers(runtime.handle().clone());
         let threads = Threads::new(Handle::current(), runtime.handle().clone());
-        let open_files_max = live.config().storage.open_files_max as usize;
+        let settings = live.clone();
         let shared = Shared::new(live.data_bytes() as usize)
-            .with_open_files(open_files_max, live.config().files_for_stores())
+            .with_open_files(move |stores| settings.reserve_store_files(stores))
             .with_usage_of(live.config().storage.usage_keys as usize, steady_clock_ms());
         Ok(Self {
             pause: Arc::default(),
