@@ -22,6 +22,7 @@ extern crate self as raft;
 
 mod adapter;
 mod beside;
+mod coalesce;
 mod consensus;
 mod contact;
 pub mod convert;
@@ -60,6 +61,8 @@ mod tests;
 pub mod types;
 mod worker;
 
+#[doc(hidden)]
+pub use coalesce::coalesce_writes;
 pub use consensus::{Consensus, LogStore};
 pub use contact::Lost;
 pub use error::{OpenError, SnapshotError, WriteError};

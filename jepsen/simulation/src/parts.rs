@@ -220,7 +220,8 @@ impl Parts {
             .add_service(service.server(self.shards.system.peers.message_bytes_max()))
             .add_service(ClusterServer::new(Forwarding(Arc::clone(self))));
         let connections = self.boot.common.network.listen(self.boot.node);
-        let connections = UnboundedReceiverStream::new(connections).map(io::Result::Ok);
+        let connections = UnboundedReceiverStream::new(connections)
+            .map(|connection| io::Result::Ok(raft::coalesce_writes(connection)));
         tokio::spawn(async move {
             server.serve_with_incoming(connections).await.expect("serves");
         });
