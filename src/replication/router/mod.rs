@@ -197,12 +197,14 @@ impl Router {
         begins
     }
 
-    /// Sends what it holds. That has waited for the entry before it already.
-    fn release(&self) {
+    /// Sends the held writes. If other shards share the round, the packer proposes at once, so that they share an fsync.
+    fn release(&self, round: rounds::Unanswered, is_shared: bool) {
         let mut outbox = self.inner.outbox.lock();
-        outbox.is_held = false;
+        outbox.release(round);
         self.inner.pump(&mut outbox);
-        self.inner.packer.load().iter().for_each(|packer| packer.gather_no_more());
+        if is_shared {
+            self.inner.packer.load().iter().for_each(|packer| packer.gather_no_more());
+        }
     }
 
     /// Takes no more writes, and returns when those that it has taken are answered.

@@ -12,6 +12,7 @@ use proto::log::v1::{Item, Origin};
 use raft::{Mutant, NodeId};
 use resp::{Reply, ReplyError};
 
+use super::rounds::Unanswered;
 use super::{Awaited, RouterLimits};
 use talus_base::telemetry::traces::{Parent, Span};
 
@@ -86,6 +87,8 @@ struct Flight {
     perhaps_proposed: bool,
     /// Of its last sending to another node, one for each trace.
     forwards: Vec<Span>,
+    /// Set if the next round waits for this batch, which holds for at most one batch of a shard.
+    round: Option<Unanswered>,
 }
 
 /// All writes of this node that are not answered yet.
@@ -159,6 +162,20 @@ impl Outbox {
         self.waiting_tickets.push_back(Ticket { replies, bytes, trace });
     }
 
+    /// Makes a batch of the held writes, which keeps `round` until it is answered. A shard without a leader or with
+    /// a full window makes no batch, so the next round does not wait for it.
+    pub(super) fn release(&mut self, round: Unanswered) {
+        self.is_held = false;
+        let earlier = self.flights.len();
+        if self.route.is_some() {
+            self.board();
+        }
+        if self.flights.len() > earlier {
+            self.flights.iter_mut().for_each(|flight| drop(flight.round.take()));
+            self.flights[earlier].round = Some(round);
+        }
+    }
+
     /// The next batch that may be sent now, if any.
     pub fn next_shipment(&mut self) -> Option<Shipment> {
         let route = self.route?;
@@ -223,6 +240,7 @@ impl Outbox {
             departed: false,
             perhaps_proposed: false,
             forwards: Vec::new(),
+            round: None,
         });
     }
 

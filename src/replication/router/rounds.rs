@@ -1,62 +1,77 @@
-//! Pipelines that are cut among shards set out in rounds.
+//! Group commit across shards: a node sends its writes to all data shards in rounds.
 //!
-//! Such a pipeline waits for its slowest part. If each shard began its next entry whenever its last one was done, every pipeline
-//! would just miss one of them, and wait for two; and entries, which cost the same whatever they hold, would be small. So the parts
-//! stay in their outboxes while a round is under way, and then leave together: one entry for each shard, and one sync for all.
+//! If each shard proposed whenever it was idle, most entries would carry one command and need their own messages and
+//! fsync. Writes therefore stay in their outboxes while the previous round is in flight, and then leave together.
 //!
 //! Invariants
-//! * A part is held for no longer than [`GATHER_MAX`], whatever becomes of the round before it.
-//! * What goes to one shard alone waits for no round. It takes the parts along that are held before it.
+//! * A round never waits for the last unanswered shard, so one slow shard delays no other.
+//! * A write is held for at most [`WAIT_MAX`] and one scheduler turn. Batches that outlast a wait are not awaited again.
+//! * [`Router::submit`] waits for no round, and sends the held writes of its shard first.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::SeqCst;
+use std::time::Duration;
 
-use futures::FutureExt;
 use parking_lot::Mutex;
 use proto::log::v1::Item;
 use resp::Reply;
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 use tokio::task::yield_now;
+use tokio::time::{Instant, timeout_at};
 
-use super::{Awaited, ENOUGH_COMMANDS, GATHER_MAX, Router};
+use super::{Awaited, ENOUGH_COMMANDS, Router};
 use talus_base::telemetry::traces::Parent;
 
-/// With so many commands for each of its shards a round does not wait for the one before.
+/// A round with this many commands per shard does not wait for the previous one.
 const ENOUGH_FOR_A_SHARD: usize = ENOUGH_COMMANDS / 4;
 
-/// Those of one node. A cheap handle.
-#[derive(Clone, Default)]
-pub struct Rounds(Arc<Inner>);
+/// The work of a round grows with its shards. A fixed wait would expire under load and make the entries smaller.
+const WAIT_PER_SHARD: Duration = Duration::from_millis(2);
+const WAIT_MAX: Duration = Duration::from_millis(20);
 
-#[derive(Default)]
-struct Inner {
-    state: Mutex<State>,
-    has_enough: Notify,
-}
+/// The rounds of one node. A cheap handle.
+#[derive(Clone, Default)]
+pub struct Rounds(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
-    next: Round,
-    /// A task [sends them off](run).
+    /// The routers that hold writes for the next round.
+    routers: Vec<Router>,
+    commands: usize,
+    in_flight: Arc<InFlight>,
+    /// Whether a task [sends the rounds](run).
     is_running: bool,
 }
 
-#[derive(Default)]
-struct Round {
-    /// Those that hold parts.
-    routers: Vec<Router>,
-    commands: usize,
-    /// Each pipeline has a receiver until it is answered.
-    pipelines: watch::Sender<()>,
+/// Counts the shards that the next round waits for.
+#[derive(Debug, Default)]
+struct InFlight {
+    shards: AtomicUsize,
+    /// Signals that a shard has answered or that the next round is large enough.
+    changed: Notify,
 }
 
-impl Round {
-    fn has_enough(&self) -> bool {
-        self.commands >= ENOUGH_COMMANDS.max(ENOUGH_FOR_A_SHARD * self.routers.len())
+/// Counts a shard as unanswered until it is dropped.
+#[derive(Debug)]
+pub(super) struct Unanswered(Arc<InFlight>);
+
+impl Unanswered {
+    fn new(in_flight: &Arc<InFlight>) -> Self {
+        in_flight.shards.fetch_add(1, SeqCst);
+        Self(Arc::clone(in_flight))
+    }
+}
+
+impl Drop for Unanswered {
+    fn drop(&mut self) {
+        self.0.shards.fetch_sub(1, SeqCst);
+        self.0.changed.notify_waiters();
     }
 }
 
 impl Rounds {
-    /// Hands over the parts of a pipeline of so many commands, as [`Router::submit`] does. The replies are in the order of the parts.
+    /// Submits the parts of a pipeline, as [`Router::submit`] does. The replies are in the order of the parts.
     pub fn submit<'i, I: ExactSizeIterator<Item = &'i Item>>(
         &self,
         commands: usize,
@@ -69,57 +84,140 @@ impl Rounds {
             let part = awaited.split_to(items.len());
             holders.extend(router.hold(items, part, trace).then(|| router.clone()));
         }
-        let pipeline = self.join(holders, commands);
-        replies.inspect(|_| drop(pipeline))
+        self.join(holders, commands);
+        replies
     }
 
-    fn join(&self, routers: Vec<Router>, commands: usize) -> watch::Receiver<()> {
-        let mut state = self.0.state.lock();
-        state.next.routers.extend(routers);
-        state.next.commands += commands;
-        if !std::mem::replace(&mut state.is_running, true) {
-            tokio::spawn(run(Arc::clone(&self.0)));
-        } else if state.next.has_enough() {
-            self.0.has_enough.notify_waiters();
+    fn join(&self, routers: impl IntoIterator<Item = Router>, commands: usize) {
+        let mut state = self.0.lock();
+        state.routers.extend(routers);
+        state.commands += commands;
+        if !state.is_running && !state.routers.is_empty() {
+            state.is_running = true;
+            // From another thread, the first entry would start an fsync before the last is proposed.
+            state.routers[0].inner.home().spawn(run(Arc::clone(&self.0)));
+        } else if state.has_enough() {
+            state.in_flight.changed.notify_waiters();
         }
-        state.next.pipelines.subscribe()
     }
 }
 
-/// Sends one round off after the other, until nothing waits. Unless it has enough, all connections that are ready get a turn before.
-async fn run(rounds: Arc<Inner>) {
-    yield_now().await;
-    while let Some(round) = rounds.take_next() {
-        release(round.routers);
-        let is_over = async {
-            let _ = tokio::time::timeout(GATHER_MAX, round.pipelines.closed()).await;
+impl State {
+    fn has_enough(&self) -> bool {
+        self.commands >= ENOUGH_COMMANDS.max(ENOUGH_FOR_A_SHARD * self.routers.len())
+    }
+
+    fn take_round(&mut self) -> Option<(Vec<Router>, Arc<InFlight>)> {
+        self.commands = 0;
+        self.is_running = !self.routers.is_empty();
+        self.is_running.then(|| (std::mem::take(&mut self.routers), Arc::clone(&self.in_flight)))
+    }
+}
+
+/// Sends rounds until no write is held.
+async fn run(state: Arc<Mutex<State>>) {
+    loop {
+        let has_enough = state.lock().has_enough();
+        if !has_enough {
+            // Lets all ready connections submit.
             yield_now().await;
+        }
+        let round = state.lock().take_round();
+        let Some((routers, in_flight)) = round else { return };
+        let is_shared = routers.len() > 1;
+        for router in routers {
+            router.release(Unanswered::new(&in_flight), is_shared);
+        }
+        await_round(&state, &in_flight).await;
+        tokio::task::coop::consume_budget().await;
+    }
+}
+
+/// Waits until the next round may leave.
+async fn await_round(state: &Mutex<State>, in_flight: &InFlight) {
+    let sent = Instant::now();
+    loop {
+        let changed = in_flight.changed.notified();
+        let limit = wait_limit(in_flight.shards.load(SeqCst));
+        if limit.is_zero() || state.lock().has_enough() {
+            return;
+        }
+        if timeout_at(sent + limit, changed).await.is_err() {
+            state.lock().in_flight = Arc::default();
+            return;
+        }
+    }
+}
+
+/// How long after a round the next one leaves, if this many shards have not answered.
+fn wait_limit(shards: usize) -> Duration {
+    (WAIT_PER_SHARD * shards.saturating_sub(1) as u32).min(WAIT_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::super::RouterLimits;
+    use super::super::outbox::{Outbox, Verdict};
+    use super::*;
+
+    fn with_unanswered(shards: usize) -> (Mutex<State>, Arc<InFlight>, Vec<Unanswered>) {
+        let state = State::default();
+        let in_flight = Arc::clone(&state.in_flight);
+        let unanswered = Vec::from_iter((0..shards).map(|_| Unanswered::new(&in_flight)));
+        (Mutex::new(state), in_flight, unanswered)
+    }
+
+    #[tokio::test]
+    async fn a_round_waits_for_all_shards_but_the_slowest() {
+        // The test never yields, so no timer fires.
+        let (state, in_flight, mut unanswered) = with_unanswered(16);
+        let mut wait = std::pin::pin!(await_round(&state, &in_flight));
+        assert_eq!(wait.as_mut().now_or_never(), None);
+        unanswered.truncate(2);
+        assert_eq!(wait.as_mut().now_or_never(), None);
+        unanswered.truncate(1);
+        assert_eq!(wait.now_or_never(), Some(()));
+    }
+
+    #[tokio::test]
+    async fn stalled_batches_are_awaited_once_and_for_a_bounded_time() {
+        let (state, in_flight, _stalled) = with_unanswered(5);
+        await_round(&state, &in_flight).await;
+        assert_eq!(state.lock().in_flight.shards.load(SeqCst), 0);
+        assert_eq!(wait_limit(1024), WAIT_MAX);
+    }
+
+    #[tokio::test]
+    async fn a_large_round_does_not_wait() {
+        let (state, in_flight, _unanswered) = with_unanswered(16);
+        state.lock().commands = ENOUGH_COMMANDS;
+        assert_eq!(await_round(&state, &in_flight).now_or_never(), Some(()));
+    }
+
+    #[test]
+    fn a_shard_counts_once_and_only_for_a_batch_that_can_leave() {
+        let limits = RouterLimits {
+            waiting_bytes_max: 1 << 20,
+            batch_bytes_max: 1 << 10,
+            batches_in_flight_max: 2,
+            timeout: Duration::from_secs(1),
         };
-        tokio::select! {
-            biased;
-            () = rounds.await_enough() => {}
-            () = is_over => {}
-        }
-    }
-}
-
-/// Where their entries are proposed: from another thread, the first would begin a sync before the last has come.
-fn release(routers: Vec<Router>) {
-    let Some(first) = routers.first().cloned() else { return };
-    first.inner.home().spawn(async move { routers.iter().for_each(Router::release) });
-}
-
-impl Inner {
-    fn take_next(&self) -> Option<Round> {
-        let mut state = self.state.lock();
-        state.is_running = state.next.commands > 0;
-        state.is_running.then(|| std::mem::take(&mut state.next))
-    }
-
-    async fn await_enough(&self) {
-        let told = self.has_enough.notified();
-        if !self.state.lock().next.has_enough() {
-            told.await;
-        }
+        let release = |outbox: &mut Outbox, in_flight: &Arc<InFlight>| {
+            outbox.accept(&[Item::default()], Awaited::new(1).0, None);
+            outbox.release(Unanswered::new(in_flight));
+            in_flight.shards.load(SeqCst)
+        };
+        let (mut outbox, in_flight) = (Outbox::new(1, 1, limits), Arc::<InFlight>::default());
+        assert_eq!(release(&mut outbox, &in_flight), 0, "no leader is known");
+        outbox.route_to(1, Some(2));
+        assert_eq!(release(&mut outbox, &in_flight), 1);
+        assert_eq!(release(&mut outbox, &in_flight), 1);
+        assert_eq!(release(&mut outbox, &Arc::default()), 0, "the window is full");
+        outbox.complete(1, 1, Verdict::Replies(vec![Reply::OK; 2]));
+        assert_eq!(in_flight.shards.load(SeqCst), 1);
+        outbox.complete(2, 1, Verdict::Replies(vec![Reply::OK]));
+        assert_eq!(in_flight.shards.load(SeqCst), 0);
     }
 }
