@@ -7,8 +7,8 @@
 //! ```
 //! Commands that wait together travel as one batch; batches are numbered and stay in the outbox
 //! until they are answered. When the leader changes, they are sent again in the same order; the
-//! replicated sessions (see [`crate::keyspace`]) see to it that each is applied once. Pipelines that
-//! concern several shards set out in [`Rounds`].
+//! replicated sessions (see [`crate::keyspace`]) see to it that each is applied once. Writes to
+//! data shards are sent in [`Rounds`].
 //!
 //! Invariants
 //! * Batches are sent in the order of their numbers, each naming the one before it.

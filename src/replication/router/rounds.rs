@@ -88,6 +88,23 @@ impl Rounds {
         replies
     }
 
+    /// Submits writes to one shard.
+    #[doc(hidden)]
+    pub fn submit_to<'i>(
+        &self,
+        router: &Router,
+        items: impl IntoIterator<Item = &'i Item>,
+        replies: Awaited,
+        trace: Option<&Parent>,
+    ) {
+        // The system shard has keys only while it is the only shard.
+        if router.inner.context.shard == raft::ShardId::SYSTEM {
+            return router.submit(items, replies, trace);
+        }
+        let commands = replies.count();
+        self.join(router.hold(items, replies, trace).then(|| router.clone()), commands);
+    }
+
     fn join(&self, routers: impl IntoIterator<Item = Router>, commands: usize) {
         let mut state = self.0.lock();
         state.routers.extend(routers);

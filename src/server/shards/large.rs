@@ -25,8 +25,8 @@ impl Shards {
             let small = rest.iter().position(|item| upload::is_large(item.borrow()));
             match small.unwrap_or(rest.len()) {
                 0 => replies.push(Box::pin(self.submit_large(route, first.borrow(), trace)).await),
-                all if all == items.len() => return submit(route, items, trace).await,
-                count => replies.extend(submit(route, &rest[..count], trace).await),
+                all if all == items.len() => return self.enqueue(route, items, trace).await,
+                count => replies.extend(self.enqueue(route, &rest[..count], trace).await),
             }
         }
         replies
@@ -39,17 +39,22 @@ impl Shards {
             Ok(()) if level >= COMPATIBILITY_LEVEL => {
                 upload::write(&route.router, item, trace).await
             }
-            Ok(()) => submit(route, std::slice::from_ref(item), trace).await.swap_remove(0),
+            Ok(()) => self.enqueue(route, std::slice::from_ref(item), trace).await.swap_remove(0),
         }
     }
-}
 
-async fn submit(route: &Route, items: &[impl Borrow<Item>], trace: Option<&Parent>) -> Vec<Reply> {
-    // Created first, so that the wait for admission counts towards the timeout.
-    let (awaited, replies) = Awaited::new(items.len());
-    if let Err(busy) = route.router.admit().await {
-        return vec![busy.into(); items.len()];
+    async fn enqueue(
+        &self,
+        route: &Route,
+        items: &[impl Borrow<Item>],
+        trace: Option<&Parent>,
+    ) -> Vec<Reply> {
+        // Created first, so that the wait for admission counts towards the timeout.
+        let (awaited, replies) = Awaited::new(items.len());
+        if let Err(busy) = route.router.admit().await {
+            return vec![busy.into(); items.len()];
+        }
+        self.rounds.submit_to(&route.router, items.iter().map(Borrow::borrow), awaited, trace);
+        replies.await
     }
-    route.router.submit(items.iter().map(Borrow::borrow), awaited, trace);
-    replies.await
 }
