@@ -28,6 +28,7 @@ mod ahead;
 mod backlog;
 mod batches;
 mod blob;
+mod blocks;
 mod cache;
 mod calls;
 mod checkpoint;
