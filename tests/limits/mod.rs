@@ -1,5 +1,6 @@
 //! What clients may take of a node: files, memory, time. Whatever they do, it goes on.
 
+mod cold;
 mod keys;
 mod long;
 mod pipelines;
