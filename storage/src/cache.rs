@@ -167,6 +167,11 @@ impl Cache {
         drop(old);
     }
 
+    /// As [`Cache::put`], for a row that no reader is waiting for.
+    pub fn offer(&self, owner: Owner, hash: u64, row: &Row) {
+        self.put(owner, hash, row);
+    }
+
     /// Forgets the row that has the same key as this one.
     pub fn remove(&self, owner: Owner, hash: u64, row: &Row) {
         let (mut part, hash) = self.part(owner, hash);

@@ -109,6 +109,8 @@ pub use effects::{Effect, ExpiredField};
 pub use engine::{EngineStats, Level};
 pub use error::{Error, Fault, Result};
 #[doc(hidden)]
+pub use fetch::Fetched;
+#[doc(hidden)]
 pub use format1::Format1Store;
 pub use header::{Encoding, FieldDeadlines, Header, Kind};
 pub use limits::{Limit, Limits};

@@ -23,6 +23,7 @@ use crate::calls::Calls;
 use crate::collections::{Pages, whole_page};
 use crate::core::{Core, Published};
 use crate::error::Result;
+use crate::fetch::Fetched;
 use crate::header::{Entry, Header, Kind};
 use crate::layout::{Home, RowKey, end_of};
 use crate::limits::Limits;
@@ -49,6 +50,7 @@ pub struct View<'a> {
     /// Kept open for the rows that are gone through.
     rocks: OnceCell<Arc<Rocks>>,
     reads: LazyReadState,
+    fetched: Option<&'a Fetched>,
     db: Cell<u32>,
     space: Cell<Option<u32>>,
     clock: Millis,
@@ -121,6 +123,7 @@ impl<'a> View<'a> {
             source,
             rocks: OnceCell::new(),
             reads: OnceCell::new(),
+            fetched: None,
             db: Cell::new(db),
             space: Cell::default(),
             clock,
@@ -135,6 +138,14 @@ impl<'a> View<'a> {
         view.steps.set_level(view.level());
         view.select(db);
         view
+    }
+
+    /// Lets a view of the committed state read the rows of [`crate::Store::fetch_into`], unless they are outdated.
+    #[doc(hidden)]
+    pub fn use_fetched(&mut self, fetched: &'a Fetched) {
+        let applies =
+            matches!(&self.source, Source::Published(it) if fetched.applies_to(self.core, it));
+        self.fetched = applies.then_some(fetched);
     }
 
     /// The database this view looks into.
@@ -407,6 +418,11 @@ impl<'a> View<'a> {
     /// A row that is not dirty.
     #[inline]
     pub(crate) fn clean(&self, column: Column, hash: u64, key: &[u8]) -> Result<Option<Row>> {
+        if let Some(row) =
+            self.fetched.filter(|_| column == Column::Meta).and_then(|it| it.get(key))
+        {
+            return Ok(row.clone().present());
+        }
         if let Some(reads) = self.reads().get().filter(|_| column == Column::Meta)
             && let Some(row) = reads.batches.borrow_mut().get(hash, key, |it| self.read_batch(it))
         {

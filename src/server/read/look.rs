@@ -5,11 +5,9 @@
 //! key that is due, rows that are in no memory are fetched. What takes longer is for a snapshot
 //! ([`super::long_reads`]).
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use resp::ReplyError;
-use storage::{RowInFile, View};
+use storage::{Fetched, RowInFile, View};
 
 use super::barrier;
 use crate::{Replica, damage};
@@ -53,12 +51,13 @@ pub struct Looks<'a> {
     clock: u64,
     /// How often rows were fetched for the answer in hand.
     fetches: u32,
+    fetched: Fetched,
 }
 
 impl<'a> Looks<'a> {
     /// Before the first one.
     pub fn new(replica: &'a Replica) -> Self {
-        Self { replica, clock: replica.packer.now_ms(), fetches: 0 }
+        Self { replica, clock: replica.packer.now_ms(), fetches: 0, fetched: Fetched::default() }
     }
 
     /// The next answer is in hand.
@@ -72,6 +71,7 @@ impl<'a> Looks<'a> {
         let mut view = store.view(db, self.clock);
         view.steps().allow(STEPS_MAX);
         view.steps().spare_files();
+        view.use_fetched(&self.fetched);
         read(&mut view)
     }
 
@@ -96,10 +96,23 @@ impl<'a> Looks<'a> {
             Next::Row(_) if self.fetches == FETCHES_MAX => return Ok(false),
             Next::Row(row) => {
                 self.fetches += 1;
-                fetch(self.replica, row, db, keys()).await?;
+                self.fetch(row, db, keys()).await?;
             }
         }
         Ok(true)
+    }
+
+    /// Fetches a row and those of some keys, on a thread that may wait for the disk.
+    async fn fetch(&mut self, row: RowInFile, db: u32, keys: Vec<Bytes>) -> Result<(), ReplyError> {
+        let (store, is_retry) = (self.replica.current.load_full(), self.fetches > 1);
+        let mut fetched = std::mem::take(&mut self.fetched);
+        let fetch = move || {
+            let result = store.fetch_into(&mut fetched, &row, db, &keys, is_retry);
+            damage::checked(&store, result).map(|()| fetched)
+        };
+        let result = tokio::task::spawn_blocking(fetch).await;
+        self.fetched = result.unwrap_or_else(|it| std::panic::resume_unwind(it.into_panic()))?;
+        Ok(())
     }
 
     /// Looks until all is told; `None` if that takes long.
@@ -137,17 +150,4 @@ const SWEPT_MAX: u32 = 16;
 pub async fn push_time(replica: &Replica) -> Result<(), ReplyError> {
     replica.sweep(SWEPT_MAX).await;
     barrier(replica).await
-}
-
-/// Fetches a row and those of some keys, on a thread that may wait for the disk.
-async fn fetch(
-    replica: &Replica,
-    row: RowInFile,
-    db: u32,
-    keys: Vec<Bytes>,
-) -> Result<(), ReplyError> {
-    let store = Arc::clone(&replica.current.load());
-    let fetch = move || damage::checked(&store, store.fetch(&row, db, &keys));
-    let fetched = tokio::task::spawn_blocking(fetch).await;
-    fetched.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
 }
