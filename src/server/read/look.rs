@@ -9,7 +9,7 @@ use bytes::Bytes;
 use resp::ReplyError;
 use storage::{Fetched, RowInFile, View};
 
-use super::barrier;
+use super::{barrier, fetches, unreadable};
 use crate::{Replica, damage};
 use talus_base::config::Consistency;
 
@@ -106,12 +106,13 @@ impl<'a> Looks<'a> {
     async fn fetch(&mut self, row: RowInFile, db: u32, keys: Vec<Bytes>) -> Result<(), ReplyError> {
         let (store, is_retry) = (self.replica.current.load_full(), self.fetches > 1);
         let mut fetched = std::mem::take(&mut self.fetched);
+        let rows = keys.len();
         let fetch = move || {
             let result = store.fetch_into(&mut fetched, &row, db, &keys, is_retry);
             damage::checked(&store, result).map(|()| fetched)
         };
-        let result = tokio::task::spawn_blocking(fetch).await;
-        self.fetched = result.unwrap_or_else(|it| std::panic::resume_unwind(it.into_panic()))?;
+        let result = fetches::submit(rows, fetch).await;
+        self.fetched = result.map_err(|_| unreadable(&raft::ReadError::Stopped))??;
         Ok(())
     }
 

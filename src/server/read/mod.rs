@@ -8,6 +8,7 @@
 //! gone never comes back, on any node. A stale read goes by log time as it finds it.
 
 pub(crate) mod consistency;
+mod fetches;
 pub(crate) mod long_reads;
 pub(crate) mod look;
 pub(crate) mod plan;
