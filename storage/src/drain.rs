@@ -392,8 +392,12 @@ impl Core {
             let (owner, mut later) = (self.usual_owner(column), rows().skip(PREFETCHED_MAX));
             for (hash, row) in rows() {
                 later.next().inspect(|(hash, _)| self.cache.prefetch(owner, *hash));
-                if self.is_live(frozen, column, row) {
-                    self.settle(column, *hash, row);
+                match column {
+                    _ if !self.is_live(frozen, column, row) => {}
+                    Column::Meta if !self.options.is_loading => {
+                        self.cache.offer(self.owner(column, row.key()), *hash, row);
+                    }
+                    _ => self.settle(column, *hash, row),
                 }
             }
         }
