@@ -121,7 +121,7 @@ impl Core {
         let drains = self.read().drains;
         Counters::add(&self.counters.rocks_reads, keys.len() as u64);
         let rocks = self.rocks.readable()?;
-        for (key, value) in keys.iter().zip(rocks.get_all(column, keys)) {
+        for (key, value) in keys.iter().zip(rocks.get_all(column, keys, must_cache)) {
             let row = match value? {
                 Some(value) if value.len() > COPIED_BYTES_MAX => continue,
                 Some(value) => Row::of(key, &value),

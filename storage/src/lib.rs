@@ -45,6 +45,7 @@ mod engine;
 mod error;
 mod expiry;
 mod fetch;
+mod fill;
 mod filter;
 mod foreign;
 mod format1;

@@ -25,6 +25,7 @@ use crate::ahead::CORES;
 use crate::blocks::blocks;
 use crate::collections;
 use crate::error::{Error, Result, damaged};
+use crate::fill::Fill;
 use crate::garbage::{DeadSpaces, DropDeadSpaces};
 use crate::layout::{FORMAT, FORMAT_KEY, ROOT_KEY};
 use crate::options::{MIB, Options, Shared};
@@ -67,6 +68,7 @@ const FAMILIES: [&str; 5] = [
 pub(crate) struct Rocks {
     db: DB,
     reads: ReadOptions,
+    fill: Fill,
     /// Of what is in memory.
     looks: ReadOptions,
     writes: WriteOptions,
@@ -119,7 +121,8 @@ impl Rocks {
         writes.disable_wal(true);
         writes.set_memtable_insert_hint_per_batch(true);
         let (reads, looks) = (ReadOptions::default(), reads_of_memory());
-        let rocks = Self { db, reads, looks, writes, pace: shared.pace.clone(), access };
+        let fill = Fill::new(shared);
+        let rocks = Self { db, reads, fill, looks, writes, pace: shared.pace.clone(), access };
         rocks.check_format()?;
         Ok(rocks)
     }
@@ -137,16 +140,19 @@ impl Rocks {
 
     /// The value of a row.
     pub fn get(&self, column: Column, key: &[u8]) -> Result<Option<DBPinnableSlice<'_>>> {
-        Ok(self.db.get_pinned_cf_opt(self.family(column), key, &self.reads)?)
+        let reads = self.fill.bypass(column).unwrap_or(&self.reads);
+        Ok(self.db.get_pinned_cf_opt(self.family(column), key, reads)?)
     }
 
-    /// The values of several rows, whose keys are in order.
+    /// The values of several rows, whose keys are in order. If it `must_cache`, their blocks enter the block cache.
     pub fn get_all(
         &self,
         column: Column,
         keys: &[&[u8]],
+        must_cache: bool,
     ) -> impl Iterator<Item = Result<Option<DBPinnableSlice<'_>>>> {
-        let values = self.db.batched_multi_get_cf_opt(self.family(column), keys, true, &self.reads);
+        let reads = self.fill.bypass(column).filter(|_| !must_cache).unwrap_or(&self.reads);
+        let values = self.db.batched_multi_get_cf_opt(self.family(column), keys, true, reads);
         values.into_iter().map(|value| Ok(value?))
     }
 
