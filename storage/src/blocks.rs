@@ -11,6 +11,8 @@ pub(crate) fn blocks(options: &Options, shared: &Shared, bytes: usize) -> BlockB
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(&shared.blocks);
     blocks.set_block_size(bytes);
+    // Index entries between restart points are delta-encoded, so more of the index stays cached.
+    blocks.set_index_block_restart_interval(16);
     // Bloom, not ribbon: a third more memory, but flushes are on the path of every write.
     blocks.set_bloom_filter(10.0, false);
     blocks.set_optimize_filters_for_memory(true);
