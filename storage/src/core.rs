@@ -154,7 +154,7 @@ pub(crate) struct Core {
     /// The rows of all other slots than these are collected.
     pub only_slots: Mutex<Range<u16>>,
     pub pace: Pace,
-    open: Open,
+    pub open: Open,
     /// Snapshots that are being read.
     pub held: Held,
     fault: OnceLock<Error>,

@@ -259,6 +259,9 @@ impl Core {
         let is_huge = frozen.dirty.bytes > self.options.memtable_bytes;
         **spare = frozen.dirty;
         spare.clear();
+        if let Some(rocks) = self.rocks.if_open() {
+            rocks.limit_whole_filters(self.open.count());
+        }
         if is_huge {
             // RocksDB flushes a full memtable only at the next write, which an idle store does not make.
             self.with_room(|| self.rocks.writable()?.write(WriteBatch::default()))?;

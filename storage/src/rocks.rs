@@ -22,7 +22,7 @@ use rocksdb::{
 };
 
 use crate::ahead::CORES;
-use crate::blocks::blocks;
+use crate::blocks::{Partitioning, blocks};
 use crate::collections;
 use crate::error::{Error, Result, damaged};
 use crate::fill::Fill;
@@ -74,6 +74,7 @@ pub(crate) struct Rocks {
     writes: WriteOptions,
     pace: Pace,
     pub access: Access,
+    pub partitioning: Partitioning,
 }
 
 /// What a database is opened for. Each includes those before it.
@@ -107,8 +108,10 @@ impl Rocks {
         if options.background {
             provide_threads()?;
         }
-        let families = FAMILIES
-            .map(|name| ColumnFamilyDescriptor::new(name, family(name, options, shared, dead)));
+        let partitioning = Partitioning::of(dir, options, shared);
+        let families = FAMILIES.map(|name| {
+            ColumnFamilyDescriptor::new(name, family(name, options, shared, &partitioning, dead))
+        });
         let database = database(access, options, shared);
         let db = match access {
             Access::Read => DB::open_cf_descriptors_read_only(&database, dir, families, false)?,
@@ -122,7 +125,16 @@ impl Rocks {
         writes.set_memtable_insert_hint_per_batch(true);
         let (reads, looks) = (ReadOptions::default(), reads_of_memory());
         let fill = Fill::new(shared);
-        let rocks = Self { db, reads, fill, looks, writes, pace: shared.pace.clone(), access };
+        let rocks = Self {
+            db,
+            reads,
+            fill,
+            looks,
+            writes,
+            pace: shared.pace.clone(),
+            access,
+            partitioning,
+        };
         rocks.check_format()?;
         Ok(rocks)
     }
@@ -325,10 +337,14 @@ impl Rocks {
 
     /// Has RocksDB begin no compactions by itself, or do so again. Without them it slows no writes down.
     pub fn pause_compactions(&self, is_paused: bool) {
-        let option = [("disable_auto_compactions", if is_paused { "true" } else { "false" })];
+        self.set_option("disable_auto_compactions", if is_paused { "true" } else { "false" });
+    }
+
+    /// Changes an option of all column families.
+    pub fn set_option(&self, option: &str, value: &str) {
         for name in FAMILIES {
             // It holds even if there is no room to note it in a file, which we never read.
-            let _ = self.db.set_options_cf(self.named(name), &option);
+            let _ = self.db.set_options_cf(self.named(name), &[(option, value)]);
         }
     }
 
@@ -512,6 +528,7 @@ fn family(
     name: &str,
     options: &Options,
     shared: &Shared,
+    partitioning: &Partitioning,
     dead: &Arc<ArcSwap<DeadSpaces>>,
 ) -> rocksdb::Options {
     let mut family = rocksdb::Options::default()
@@ -522,7 +539,7 @@ fn family(
     // To find one row a whole block is unpacked, so that must be cheap where rows are read one at a time.
     let is_read_by_row = name == Column::Meta.name() || has_pages;
     let block_bytes = if is_read_by_row { 4 << 10 } else { 8 << 10 };
-    family.set_block_based_table_factory(&blocks(options, shared, block_bytes));
+    family.set_block_based_table_factory(&blocks(partitioning, shared, block_bytes));
     let memtable_bytes = options.memtable_bytes_within(shared.budget());
     family.set_write_buffer_size(memtable_bytes);
     // The first block is taken at once, and the more stores there are, the more of them are idle.
