@@ -564,6 +564,10 @@ fn family(
     // a child would begin by pushing its parent's rows down.
     let flushed = options.memtable_bytes.min(shared.budget().memtables / 2).max(1 << 20);
     family.set_max_bytes_for_level_base(8 * flushed as u64);
+    if name == Column::Meta.name() && flushed < options.memtable_bytes {
+        // Small memtables flush often. Merge a level's worth of files at once; their filters keep lookups cheap.
+        family.set_level_zero_file_num_compaction_trigger(8);
+    }
     family.add_compact_on_deletion_collector_factory(1024, 512, 0.5);
     if has_pages {
         family.set_merge_operator(c"talus.pages", collections::merge, collections::join_edits);
