@@ -1,5 +1,7 @@
 //! Reads and writes of data that exceeds the caches.
 
+use resp::client::Client;
+
 use super::node;
 use crate::processes::flat;
 
@@ -15,7 +17,7 @@ fn value(key: &str, at: usize, round: usize) -> String {
 #[test]
 fn concurrent_clients_read_their_latest_writes_above_the_cache() {
     let (_dir, node) = node(&["--set=storage.memory_bytes=32mb"]);
-    let work = |mut client: resp::Client, id: usize, round: usize| {
+    let work = |mut client: Client, id: usize, round: usize| {
         let keys = Vec::from_iter((0..KEYS).map(|at| (format!("{id}:{at}"), at)));
         for keys in keys.chunks([3, 16, 300][id % 3]) {
             if round > 0 {
