@@ -352,6 +352,16 @@ fn shards() {
 }
 
 #[test]
+fn vote_checks() {
+    check("node.CheckVotesRequest", node::CheckVotesRequest { routes: vec![route()] });
+    let state =
+        node::VoteState { vote: Some(vote()), read_index: Some(300), voters: vec![1, 2, 3] };
+    check("node.VoteState", state.clone());
+    let states = vec![state, node::VoteState::default()];
+    check("node.CheckVotesReply", node::CheckVotesReply { states });
+}
+
+#[test]
 fn exports_and_backlogs() {
     let state = node::ShardState { first: 1, end: 2, index: 3, epoch: 4 };
     check("node.ShardState", state);

@@ -28,13 +28,12 @@ use crate::error::{OpenError, SnapshotError, WriteError};
 use crate::keeper;
 use crate::log::{ShardLog, ShardLogReader};
 use crate::machine::StateMachine;
-use crate::mutant::Mutant;
 use crate::network::{Network, Sender};
 use crate::observe::{Growth, LocalReads, Observed};
 use crate::options::{FOUNDER_MAX, Options};
 use crate::peers::Peers;
 use crate::probe::Probes;
-use crate::read::{Barrier, ReadError, Rounds};
+use crate::read::{Barrier, Rounds};
 use crate::recency::Recency;
 use crate::record::Applied;
 use crate::rest::Rest;
@@ -359,18 +358,6 @@ impl<S: StateMachine> Consensus<S> {
             Poll::Pending => Submission::Waiting(send),
         };
         (submission, answer)
-    }
-
-    /// An index that this node has applied, and that no write acknowledged before this call
-    /// exceeds: a state read now is linearizable.
-    pub async fn read_index(&self) -> Result<u64, ReadError> {
-        let unasked = Mutant::NoReadBarrier.is_on()
-            || (Mutant::LongLease.is_on() && self.status().is_leader());
-        if self.reads_are_local() || unasked {
-            return Ok(*self.0.applied.borrow());
-        }
-        self.stir();
-        self.0.barrier.ask().await
     }
 
     /// Whether what this node has applied is all there is to read: it leads and is the only voter.

@@ -186,10 +186,12 @@ where
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         self.local.on_vote(vote);
         self.recency.revoke_lease();
+        self.recency.votes.on_vote(*vote);
         self.log.save_vote(vote).await
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
+        self.recency.votes.on_commit(committed);
         self.log.save_committed(committed).await
     }
 
@@ -208,6 +210,7 @@ where
             local.on_entry(entry);
             if matches!(entry.payload, Payload::Membership(_)) {
                 recency.revoke_lease();
+                recency.votes.on_membership(entry.log_id);
             }
             since_proposal(entry).into_iter().for_each(|took| on_stage(Stage::Append, took));
             growth.add(entry_size(entry) as u64, entry.log_id.index);

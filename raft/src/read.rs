@@ -4,6 +4,11 @@
 //! the quorum, through the leader, how far the log was committed at that time. Reads that come
 //! during a round wait for the next one. A round that fails is tried again for whoever still has
 //! time, together with everybody who came meanwhile.
+//!
+//! A round tries a vote check (`votes`), which all shards share, unless a caller needs heartbeats.
+
+mod exchange;
+mod votes;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +22,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::adapter::Adapter;
+use crate::consensus::Consensus;
 use crate::machine::StateMachine;
 use crate::mutant::Mutant;
 use crate::network::{Calls, Sender};
@@ -25,6 +31,8 @@ use crate::peers::{Peers, Purpose};
 use crate::progress::{Deadline, Wait};
 use crate::recency::Moment;
 use crate::types::{Node, NodeId, Types};
+pub(crate) use exchange::Exchanges;
+pub(crate) use votes::Votes;
 
 /// Why a read cannot be linearizable now. The read itself did nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -53,22 +61,55 @@ pub(crate) enum RemoteAnswer {
     NotLeader(Option<NodeId>),
 }
 
+/// How a round confirms the leader.
+#[derive(Clone, Copy)]
+enum Proof {
+    Heartbeats,
+    /// Falls back to heartbeats.
+    Votes,
+}
+
+impl<S: StateMachine> Consensus<S> {
+    /// An index that this node has applied, and that no write acknowledged before this call
+    /// exceeds: a state read now is linearizable.
+    pub async fn read_index(&self) -> Result<u64, ReadError> {
+        self.read_index_by(Proof::Heartbeats).await
+    }
+
+    /// Like [`read_index`](Self::read_index), but shares its messages with other shards and may not renew the lease.
+    #[doc(hidden)]
+    pub async fn read_barrier(&self) -> Result<u64, ReadError> {
+        self.read_index_by(Proof::Votes).await
+    }
+
+    async fn read_index_by(&self, proof: Proof) -> Result<u64, ReadError> {
+        let unasked = Mutant::NoReadBarrier.is_on()
+            || (Mutant::LongLease.is_on() && self.status().is_leader());
+        if self.reads_are_local() || unasked {
+            return Ok(self.applied());
+        }
+        // A leader that was quiesced refuses writes until a quorum has answered its heartbeats.
+        let proof = if self.stir() { Proof::Heartbeats } else { proof };
+        self.barrier().ask(proof).await
+    }
+}
+
 enum Ask {
-    Local(oneshot::Sender<Result<u64, ReadError>>, Instant),
+    Local(oneshot::Sender<Result<u64, ReadError>>, Instant, Proof),
     Remote(oneshot::Sender<Result<RemoteAnswer, ReadError>>, Instant),
 }
 
 impl Ask {
     fn deadline(&self) -> Instant {
         match self {
-            Self::Local(_, deadline) | Self::Remote(_, deadline) => *deadline,
+            Self::Local(_, deadline, _) | Self::Remote(_, deadline) => *deadline,
         }
     }
 
     fn fail(self, error: ReadError) {
         // Whoever asked may have left.
         let _ = match self {
-            Self::Local(reply, _) => reply.send(Err(error)).is_ok(),
+            Self::Local(reply, ..) => reply.send(Err(error)).is_ok(),
             Self::Remote(reply, _) => reply.send(Err(error)).is_ok(),
         };
     }
@@ -83,9 +124,9 @@ pub(crate) struct Barrier {
 
 impl Barrier {
     /// An index that this node has applied and that no write finished before this call exceeds.
-    pub async fn ask(&self) -> Result<u64, ReadError> {
+    async fn ask(&self, proof: Proof) -> Result<u64, ReadError> {
         let (reply, answer) = oneshot::channel();
-        self.submit(Ask::Local(reply, Instant::now() + self.patience))?;
+        self.submit(Ask::Local(reply, Instant::now() + self.patience, proof))?;
         answer.await.unwrap_or(Err(ReadError::Stopped))
     }
 
@@ -133,6 +174,9 @@ struct Found {
 /// Between two attempts of a round.
 const PAUSE: Duration = Duration::from_millis(10);
 
+/// After a failed vote check, a shard uses heartbeats for this multiple of the time that the check took.
+const BACKOFF_FACTOR: u32 = 10;
+
 impl<S: StateMachine> Rounds<S> {
     /// Starts the rounds on the current runtime.
     pub fn start(self) -> Barrier {
@@ -146,6 +190,7 @@ impl<S: StateMachine> Rounds<S> {
         let mut waiting = Vec::new();
         let mut failure = ReadError::NoLeader;
         let calls = Indexes::default();
+        let mut next_check = Instant::now();
         loop {
             if waiting.is_empty() {
                 match asks.recv().await {
@@ -166,6 +211,19 @@ impl<S: StateMachine> Rounds<S> {
                 continue;
             }
             let begun = self.sender.recency.now();
+            if now >= next_check
+                && waiting.iter().all(|ask| matches!(ask, Ask::Local(_, _, Proof::Votes)))
+            {
+                let limit = Duration::from_millis(self.options.election_min_ms)
+                    .min(self.options.read_timeout / 2);
+                // Boxed, so that idle shards keep no memory for it.
+                if let Ok(Some(index)) = Box::pin(timeout(limit, self.check_votes())).await {
+                    let found = Found { index, has_led: false };
+                    self.release(std::mem::take(&mut waiting), found, begun);
+                    continue;
+                }
+                next_check = Instant::now() + now.elapsed().min(limit) * BACKOFF_FACTOR;
+            }
             match self.round(&mut waiting, &calls).await {
                 Ok(found) => self.release(std::mem::take(&mut waiting), found, begun),
                 Err(ReadError::Stopped) => {
@@ -261,10 +319,10 @@ impl<S: StateMachine> Rounds<S> {
                 Ask::Remote(reply, _) => {
                     let _ = reply.send(Ok(RemoteAnswer::Index(index)));
                 }
-                Ask::Local(reply, _) if applied >= index => {
+                Ask::Local(reply, ..) if applied >= index => {
                     let _ = reply.send(Ok(applied));
                 }
-                Ask::Local(reply, deadline) => {
+                Ask::Local(reply, deadline, _) => {
                     behind.push(reply);
                     latest = latest.max(Some(deadline));
                 }

@@ -23,7 +23,7 @@ use crate::consensus::Consensus;
 use crate::machine::StateMachine;
 use crate::mutant::Mutant;
 use crate::progress::Wait;
-use crate::read::ReadError;
+use crate::read::{ReadError, Votes};
 use crate::record::Applied;
 
 /// A time, in nanoseconds since the shard was opened.
@@ -47,6 +47,7 @@ pub(crate) struct Recency {
     /// There is none while it is not 0.
     suspensions: AtomicU64,
     told: AtomicU64,
+    pub votes: Votes,
 }
 
 /// There is no lease while this lives, nor afterwards by a round that began before.
@@ -62,6 +63,7 @@ impl Recency {
             revoked: NEVER.into(),
             suspensions: 0.into(),
             told: 0.into(),
+            votes: Votes::default(),
         }
     }
 
@@ -82,6 +84,11 @@ impl Recency {
         self.told.fetch_max(index, SeqCst);
     }
 
+    /// The highest commit index that was sent to a member.
+    pub fn told(&self) -> u64 {
+        self.told.load(SeqCst)
+    }
+
     pub fn revoke_lease(&self) {
         self.revoked.fetch_max(self.now(), SeqCst);
     }
@@ -97,7 +104,7 @@ impl Recency {
         let stands = self.suspensions.load(SeqCst) == 0 && led > self.revoked.load(SeqCst);
         let stands = stands || Mutant::LeaseNotRevoked.is_on();
         let tenths = if Mutant::LeaseOutlivesPromise.is_on() { 1000 } else { 9 };
-        (stands && self.is_within(led, self.promise * tenths / 10)).then(|| self.told.load(SeqCst))
+        (stands && self.is_within(led, self.promise * tenths / 10)).then(|| self.told())
     }
 
     fn is_within(&self, moment: Moment, age: Duration) -> bool {

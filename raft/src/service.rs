@@ -94,6 +94,7 @@ impl<S: StateMachine> ConsensusService<S> {
 impl<S: StateMachine> consensus_server::Consensus for ConsensusService<S> {
     type AppendStream = BoxStream<'static, Result<wire::AppendReply, Status>>;
     type ReadIndexesStream = BoxStream<'static, Result<wire::ReadIndexReply, Status>>;
+    type CheckVotesStream = BoxStream<'static, Result<wire::CheckVotesReply, Status>>;
 
     async fn greet(
         &self,
@@ -245,9 +246,22 @@ impl<S: StateMachine> consensus_server::Consensus for ConsensusService<S> {
         let replies = request.into_inner().and_then(move |it| service.clone().index_for(it));
         Ok(Response::new(replies.boxed()))
     }
+
+    async fn check_votes(
+        &self,
+        request: Request<Streaming<wire::CheckVotesRequest>>,
+    ) -> Result<Response<Self::CheckVotesStream>, Status> {
+        let service = self.clone();
+        Ok(Response::new(request.into_inner().map_ok(move |it| service.votes_for(it)).boxed()))
+    }
 }
 
 impl<S: StateMachine> ConsensusService<S> {
+    fn votes_for(&self, request: wire::CheckVotesRequest) -> wire::CheckVotesReply {
+        let state = |route| self.shard(&Some(route)).map(|it| it.vote_state()).unwrap_or_default();
+        wire::CheckVotesReply { states: request.routes.into_iter().map(state).collect() }
+    }
+
     async fn index_for(
         self,
         request: wire::ReadIndexRequest,

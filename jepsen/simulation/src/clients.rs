@@ -160,7 +160,7 @@ impl Client {
 
 /// The state of a replica once it holds whatever was acknowledged before now.
 async fn latest(replica: &Replica) -> Option<Arc<Store>> {
-    let is_there = replica.consensus.read_index().await.is_ok() && power::is_on();
+    let is_there = replica.consensus.read_barrier().await.is_ok() && power::is_on();
     is_there.then(|| replica.current.load_full())
 }
 

@@ -34,6 +34,7 @@ use crate::machine::StateMachine;
 use crate::network::Sender;
 use crate::peers::{Peers, Purpose};
 use crate::progress::Progress;
+use crate::read::Exchanges;
 use crate::types::{Node, NodeId, ShardId, node_of};
 use addresses::Addresses;
 use clocks::{Clocks, Reading};
@@ -51,6 +52,7 @@ const PATIENCE: Duration = Duration::from_secs(3);
 pub(crate) struct Probes {
     pub addresses: Addresses,
     pub progress: Progress,
+    pub exchanges: Exchanges,
     clocks: Clocks,
     disk: Mutex<room::Disk>,
     is_withdrawn: watch::Sender<bool>,
@@ -126,6 +128,7 @@ impl Probes {
         Self {
             addresses: Addresses::new(own),
             progress: Progress::default(),
+            exchanges: Exchanges::default(),
             clocks: Clocks::new(clock),
             disk: Mutex::default(),
             is_withdrawn: watch::Sender::new(false),

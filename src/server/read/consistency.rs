@@ -54,13 +54,27 @@ pub async fn catch_up_anonymously(
             replica.serves()
         }
         Consistency::Stale => replica.serves(),
-        _ => barrier(replica).await,
+        // Only heartbeats renew a lease.
+        Consistency::Lease if replica.consensus.glance(|it| it.is_leader()) => {
+            barrier(replica).await
+        }
+        _ if replica.consensus.shard() == ShardId::SYSTEM => barrier(replica).await,
+        _ => shared_barrier(replica).await,
     }?;
     // All threads that read share it.
     if !replica.was_read.load(Relaxed) {
         replica.was_read.store(true, Relaxed);
     }
     Ok(())
+}
+
+/// A read barrier that shares its messages with those of other shards.
+async fn shared_barrier(replica: &Replica) -> Result<(), ReplyError> {
+    replica.serves()?;
+    if replica.consensus.reads_are_local() {
+        return Ok(());
+    }
+    replica.consensus.read_barrier().await.map(drop).map_err(|error| unreadable(&error))
 }
 
 /// Members of earlier versions forget in a restart that they have granted a lease.
