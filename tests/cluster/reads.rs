@@ -16,6 +16,9 @@ pub fn at_level(node: &Node, level: &str) -> Client {
     let mut client = node.client().unwrap();
     until("a read", || !client.request(&["DBSIZE"]).unwrap().is_error());
     assert_eq!(say(&mut client, &format!("CLIENT CONSISTENCY {level}")), Reply::OK);
+    if level == "lease" {
+        until("a lease", || !client.request(&["DBSIZE"]).unwrap().is_error());
+    }
     client
 }
 

@@ -58,7 +58,6 @@ pub async fn catch_up_anonymously(
         Consistency::Lease if replica.consensus.glance(|it| it.is_leader()) => {
             barrier(replica).await
         }
-        _ if replica.consensus.shard() == ShardId::SYSTEM => barrier(replica).await,
         _ => shared_barrier(replica).await,
     }?;
     // All threads that read share it.
