@@ -6,7 +6,8 @@
 # BINARY_DIR has `talus` and `examples/load`. A row starts servers of its own, fresh; what two of
 # them do is measured in turns, ROUNDS times (5), and the medians are printed. Without ROW: all.
 # Values have 128 bytes. SCALE makes a run shorter (SCALE=0.05), MINUTES is how long the rows
-# that measure memory write, PORT the first of 130 ports to use.
+# that measure memory write, PORT the first of 130 ports to use, REDIS_SERVER the peer's binary.
+# The headline workloads are in scale/headline.py.
 #
 # shellcheck disable=SC2317 # rows are called by name
 set -euo pipefail
@@ -319,10 +320,10 @@ memory() { awk '/VmRSS/ { printf "%.1f\n", $2 / 1024 }' "/proc/${pids[talus0]}/s
 
 # ---- rows ----
 
-all=(set-50 set-1 set-50x16 set-50x16-memory get-50 get-50x16 set-3 set-3x16 get-3
+all=(set-50 set-1 set-50x16-memory get-50 get-missing set-3 set-3x16 get-3
   writes-50 writes-50x16 reads-50 reads-50x16 pop-and-count
-  large-hash large-list large-set large-sorted-set random-hset random-zadd cold-get cold-set cold-sort disk-after-delete disk-of-text
-  cold-get-50x16 tail-get tail-set beside-keys-get beside-keys-set restart memory-idle memory-writes memory-limit
+  large-hash large-list large-set large-sorted-set random-hset random-zadd cold-sort disk-after-delete disk-of-text
+  tail-get tail-set beside-keys-get beside-keys-set restart memory-idle memory-writes memory-limit
   memory-limit-3)
 
 row_set-50() {
@@ -331,10 +332,6 @@ row_set-50() {
 
 row_set-1() {
   one_node 'SET 1 client, redis appendfsync always' 1.0 set 1 1 10000 "${always[@]}"
-}
-
-row_set-50x16() {
-  one_node 'SET 50 x pipeline 16, redis appendfsync always' 2 set 50 16 1000000 "${always[@]}"
 }
 
 row_set-50x16-memory() {
@@ -358,9 +355,12 @@ row_get-50() {
   one_node 'GET 50 clients, redis in memory' 1.1 get 50 1 200000 "${in_memory[@]}"
 }
 
-row_get-50x16() {
-  one_node 'GET 50 x pipeline 16, redis in memory' 1.2 get 50 16 2000000 "${in_memory[@]}"
-  collection 'the same of keys that do not exist' 1.2 16 2000000 get absent:__rand_int__
+row_get-missing() {
+  one_talus
+  redis_node 0 "${in_memory[@]}"
+  fill redis-set "$talus"
+  fill redis-set "$peer"
+  collection 'GET of missing keys, 50 x pipeline 16, redis in memory' 1.2 16 2000000 get absent:__rand_int__
 }
 
 row_writes-50() { writes 1.2 – 1; }
@@ -412,33 +412,6 @@ row_random-hset() {
 row_random-zadd() {
   random_changes "ZADD of random members of $elements" '>= 6000, <= 100' zadd '& member&' \
     zadd big __rand_int__ member__rand_int__
-}
-
-row_cold-get() { cold GET redis-get; }
-row_cold-set() { cold SET redis-set; }
-
-# WHAT MODE: of values that do not fit into memory
-cold() {
-  local figures args=(--mode "$2" --addresses)
-  group_megabytes=256
-  one_talus
-  fill redis-set "$talus" --value-bytes 512
-  figures="$(load ops "${args[@]}" "$talus" --value-bytes 512), $(load p99_us "${args[@]}" "$talus" --value-bytes 512)"
-  print_row "$1 of $keys values of 512 bytes in a group of 256 MiB, 50 clients: /s, p99 in µs" "$figures" – – –
-}
-
-# The system's copy of the files is not limited.
-row_cold-get-50x16() {
-  local warm=127.0.0.1:$((port + 10)) args=(--mode redis-get --pipeline 16 --value-bytes 512)
-  one_talus --set "storage.memory_bytes=$((keys * 64))"
-  talus_node 1
-  await talus1 redis-cli -p $((port + 10)) ping
-  fill redis-set "$talus" --value-bytes 512
-  fill redis-set "$warm" --value-bytes 512
-  cluster snapshot >/dev/null
-  ours() { load ops "${args[@]}" --addresses "$talus"; }
-  theirs() { load ops "${args[@]}" --addresses "$warm"; }
-  seconds=$(scaled 3) compare 'GET 50 x pipeline 16 with a tenth of the memory, talus with all of it' 0.3
 }
 
 # The worst that a write can do with the disk: all of the default budget for keys that are in no memory. With

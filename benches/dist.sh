@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds the fastest `talus` there is, for `make dist`: optimised as a whole (LTO), and by a profile of what
-# it does most (PGO). The profile is taken from a short run of some rows of compare.sh.
+# it does most (PGO). The profile is taken from short runs of compare.sh and scale/headline.py.
 #
 #   benches/dist.sh RELEASE_DIR LLVM_PROFDATA
 #
@@ -26,8 +26,9 @@ mkdir -p "$profiles" "$dist/examples"
 build -Cprofile-generate="$profiles"
 # A process writes its profile when it ends in order.
 STOP_SIGNAL=TERM SCALE=0.1 "$(dirname "$0")/compare.sh" "$dist" 1 writes-50 writes-50x16 reads-50 reads-50x16 \
-  get-50x16 pop-and-count set-3x16 eval-write eval-read xadd group job-queue publish with-acl with-tracking \
-  with-notifications shards shards-3 >/dev/null
+  get-missing pop-and-count set-3x16 eval-write eval-read xadd group job-queue publish with-acl with-tracking \
+  with-notifications shards >/dev/null
+"$(dirname "$0")/scale/headline.py" --talus "$dist/talus" --scale 0.2 --rounds 2 --graceful >/dev/null
 "$profdata" merge --output "$profiles/all" "$profiles"/*.profraw
 build -Cprofile-use="$profiles/all"
 echo "built: $dist/talus"

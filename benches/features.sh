@@ -160,19 +160,3 @@ row_with-tls() {
     compare "${command^^} 50 x pipeline 16 over TLS, talus without" 0.7
   done
 }
-
-# Beside another build, whose `talus` is in the directory PREVIOUS; so it is not among all rows.
-row_previous() {
-  local args command
-  one_talus
-  bin=${PREVIOUS:?a directory} talus_node 1
-  await talus1 redis-cli -e -p $((port + 10)) set ready 1
-  fill redis-set "$talus"
-  fill redis-set "127.0.0.1:$((port + 10))"
-  ours() { benchmark "$port" "${args[@]}"; }
-  theirs() { benchmark $((port + 10)) "${args[@]}"; }
-  for command in get set; do
-    args=("$command" 50 16 "$(scaled 2000000)")
-    compare "${command^^} 50 x pipeline 16, the previous build" –
-  done
-}

@@ -103,7 +103,7 @@ always=(--appendonly yes --appendfsync always)
 redis_node() {
   local name=redis$1 at=$((peer_port + 10 * $1))
   mkdir "$dir/$name"
-  start "$name" "$at" redis-server --port "$at" --dir "$dir/$name" --save '' "${@:2}"
+  start "$name" "$at" "${REDIS_SERVER:-redis-server}" --port "$at" --dir "$dir/$name" --save '' "${@:2}"
   await "$name" redis-cli -p "$at" ping
 }
 

@@ -2,7 +2,7 @@
 #
 # shellcheck shell=bash disable=SC2154,SC2317 # compare.sh has the variables, and calls rows by name
 
-all+=(shards shards-3 shards-idle shards-failover disk-hang split-and-move growth)
+all+=(shards shards-idle shards-failover disk-hang split-and-move growth)
 
 # COUNT N
 split_into() { cluster_at "$2" split --shards "$1" >/dev/null 2>&1; }
@@ -35,20 +35,6 @@ row_shards() {
   done
   split_beside_whole 'SET 50, 16 shards and one' – --mode redis-set
   split_beside_whole 'GET 50 x pipeline 16, 16 shards and one' – --mode redis-get --pipeline 16
-}
-
-row_shards-3() {
-  local n whole=$((port + 30))
-  three_talus
-  split_into 8 0
-  talus_node 3
-  await talus3 cluster_at 3 health
-  for n in 4 5; do talus_node "$n" --join "127.0.0.1:$whole"; done
-  is_three() { cluster_at 3 status | grep -q 'of 3 voters, 3 there'; }
-  await talus3 is_three
-  ours() { load ops --mode redis-set --pipeline 16 --addresses "$(three "$port")"; }
-  theirs() { load ops --mode redis-set --pipeline 16 --addresses "$(three "$whole")"; }
-  compare 'SET 50 x pipeline 16, three nodes, 8 shards and one' –
 }
 
 # Per cent of a core that the first node takes.

@@ -66,8 +66,9 @@ class Server:
         return self.send(encode([request]))
 
     def cpu_seconds(self) -> float:
+        """Includes child processes that have exited, such as Redis's AOF rewrites."""
         fields = Path(f"/proc/{self.process.pid}/stat").read_text().rpartition(")")[2].split()
-        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+        return sum(map(int, fields[11:15])) / os.sysconf("SC_CLK_TCK")
 
     def open_files(self) -> int:
         return len(os.listdir(f"/proc/{self.process.pid}/fd"))
