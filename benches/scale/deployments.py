@@ -53,8 +53,7 @@ def has_even_leaders(node: Server) -> bool:
     if not status.get("is_steady"):
         return False
     led = Counter(shard["leader"] for shard in status["shards"])
-    # The balancer also counts the system shard, which this list omits.
-    return None not in led and len(led) == 3 and max(led.values()) - min(led.values()) <= 2
+    return None not in led and len(led) == 3 and max(led.values()) - min(led.values()) <= 1
 
 
 @dataclass(eq=False)
