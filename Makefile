@@ -5,6 +5,8 @@ CHECKOUT := $(dir $(abspath $(lastword $(MAKEFILE_LIST))))
 CACHE  := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/talus
 VALKEY_VERSION := 9.1.0
 VALKEY := $(CACHE)/valkey-server-$(VALKEY_VERSION)/bin/valkey-server
+REDIS8_VERSION := 8.8.0
+REDIS8 := $(CACHE)/redis-server-$(REDIS8_VERSION)/bin/redis-server
 # Its `serve s3` is the object store of the tests.
 RCLONE_VERSION := 1.73.3
 RCLONE := $(CACHE)/rclone-$(RCLONE_VERSION)/bin/rclone
@@ -16,6 +18,7 @@ MYPY_VERSION := 1.19.1
 PYTHON_LINT := $(CACHE)/ruff-$(RUFF_VERSION)-mypy-$(MYPY_VERSION)
 export CARGO_TARGET_DIR ?= $(CACHE)/target
 TALUS_VALKEY ?= $(VALKEY)
+TALUS_REDIS8 ?= $(REDIS8)
 TALUS_RCLONE ?= $(RCLONE)
 
 BUILD_PACKAGES := gcc g++ make libclang-dev
@@ -57,6 +60,7 @@ COMPAT := tests/compatibility/run.py --tests $(REDIS_TESTS)
 ARGS ?=
 
 .PHONY: run build dist test test-full one quick differential compat lint audit doc docs jepsen jepsen-full jepsen-mutants simulate bench fix
+.PHONY: bench-instructions setup-peers
 .PHONY: bench-growth fuzz harness upgrade relatives setup setup-lint setup-nextest setup-test setup-compat setup-node setup-clients setup-jepsen setup-jepsen-full setup-bench
 
 run: build
@@ -68,7 +72,7 @@ build: setup
 # For production: faster than `build`, and takes about an hour more on two slow cores.
 LLVM = $(shell rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')
 dist: setup
-	$(call install,llvm-$(LLVM) redis-server redis-tools)
+	$(call install,llvm-$(LLVM) python3 redis-server redis-tools)
 	cargo build --locked --release --bin talus --example load
 	$(WITH_STATIC_ROCKSDB) benches/dist.sh $(RELEASE) llvm-profdata-$(LLVM)
 
@@ -125,7 +129,7 @@ endif
 	  $(INTEGRATION) rolling:: -- --ignored
 
 # The ways in from Kvrocks and from later versions of Redis, which come from conda-forge: a gigabyte.
-LATER_REDIS := $(foreach version,7.4.0 8.6.2 8.8.0,$(CACHE)/redis-server-$(version))
+LATER_REDIS := $(foreach version,7.4.0 8.6.2 $(REDIS8_VERSION),$(CACHE)/redis-server-$(version))
 KVROCKS := $(CACHE)/kvrocks-2.14.0
 relatives: setup $(LATER_REDIS) $(KVROCKS)
 	TALUS_LATER_REDIS="$(LATER_REDIS:=/bin/redis-server)" TALUS_KVROCKS=$(KVROCKS)/bin/kvrocks \
@@ -183,11 +187,25 @@ jepsen-mutants: harness setup-jepsen-full
 	cargo build --locked --release --bin talus
 	$(RELEASE)/talus-jepsen mutants --talus $(MUTANTS) --out $(JEPSEN_OUT)/mutants-$(NOW) $(ARGS)
 
-# Of what `make dist` has built: make bench BUILD=dist
+# benches/METHOD.md describes these targets. With what `make dist` has built: make bench BUILD="release dist"
 BUILD ?= release
-bench: setup-bench
+BENCH_REDIS := $(CACHE)/redis-server-8.8.0
+BENCH_SERVERS = $(foreach build,$(BUILD),--talus "Talus $(build)=$(CARGO_TARGET_DIR)/$(build)/talus") \
+  --redis Redis=$(BENCH_REDIS)/bin/redis-server --redis Valkey=$(TALUS_VALKEY)
+# ARGS that start with a number of rounds select rows of compare.sh.
+ifeq ($(filter 1% 2% 3% 4% 5% 6% 7% 8% 9%,$(firstword $(ARGS))),)
+bench: build setup-peers $(KVROCKS)
+	benches/scale/headline.py $(BENCH_SERVERS) --kvrocks Kvrocks=$(KVROCKS)/bin/kvrocks $(ARGS)
+else
+bench: setup-bench $(BENCH_REDIS)
 	cargo build --locked --release --bin talus --example load
-	benches/compare.sh $(CARGO_TARGET_DIR)/$(BUILD) $(ARGS)
+	for build in $(BUILD); do \
+	  REDIS_SERVER=$(BENCH_REDIS)/bin/redis-server benches/compare.sh $(CARGO_TARGET_DIR)/$$build $(ARGS) || exit; done
+endif
+
+bench-instructions: build setup-peers
+	$(call install,valgrind)
+	benches/scale/instructions.py $(BENCH_SERVERS) --out $(CACHE)/callgrind $(ARGS)
 
 # Each command family at three sizes, next to Redis. Some rows: make bench-growth ARGS="zset json"
 bench-growth: build setup-bench
@@ -199,7 +217,8 @@ fix: setup
 
 setup:
 	$(call install,$(BUILD_PACKAGES))
-	@$(SETUP)/configure.sh $(CACHE) TALUS_VALKEY=$(TALUS_VALKEY) TALUS_RCLONE=$(TALUS_RCLONE) TALUS_CLIENTS=$(CLIENTS)
+	@$(SETUP)/configure.sh $(CACHE) TALUS_VALKEY=$(TALUS_VALKEY) TALUS_REDIS8=$(TALUS_REDIS8) \
+	  TALUS_RCLONE=$(TALUS_RCLONE) TALUS_CLIENTS=$(CLIENTS)
 
 setup-lint:
 	$(call install,shellcheck python3-venv) $(OPTIONAL)
@@ -210,10 +229,11 @@ setup-lint:
 setup-nextest:
 	@command -v cargo-nextest >/dev/null || cargo install --locked --debug cargo-nextest@$(NEXTEST_VERSION)
 
-# Debian 12 has no Valkey, and its rclone cannot serve S3.
+# Debian 12 has neither Valkey nor Redis 8, and its rclone cannot serve S3.
 setup-test: setup setup-nextest
 	$(call install,$(TEST_PACKAGES)) $(OPTIONAL)
 	$(call fetch,$(TALUS_VALKEY),valkey-server,$(VALKEY_VERSION)) $(OPTIONAL)
+	$(call fetch,$(TALUS_REDIS8),redis-server,$(REDIS8_VERSION)) $(OPTIONAL)
 	$(call fetch,$(TALUS_RCLONE),rclone,$(RCLONE_VERSION)) $(OPTIONAL)
 	@command -v npm >/dev/null || $(MAKE) --no-print-directory setup-node
 	@[ "$$(cat $(CLIENTS)/versions 2>/dev/null)" = "$(PYTHON_CLIENTS) $(NODE_CLIENTS)" ] || \
@@ -256,5 +276,9 @@ setup-jepsen-full:
 
 setup-bench: setup
 	$(call install,$(BENCH_PACKAGES))
+
+setup-peers: $(BENCH_REDIS)
+	$(call install,python3 redis-tools)
+	$(call fetch,$(TALUS_VALKEY),valkey-server,$(VALKEY_VERSION))
 
 include $(CHECKOUT)conf/package/packages.mk

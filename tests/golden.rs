@@ -7,10 +7,10 @@
 //! the format.
 //!
 //! * `GOLDEN=strings/set` runs the scripts whose path contains that.
-//! * `UPDATE_GOLDEN=1` records replies from Redis into the scripts, those `# since: valkey` from
-//!   Valkey, those `# talus-only` from Talus. Replies that match already, placeholders included, are
+//! * `UPDATE_GOLDEN=1` records replies from Redis into the scripts, those with `# since:` from the first
+//!   server named there, those `# talus-only` from Talus. Replies that match already, placeholders included, are
 //!   kept. Run it with `--test-threads=1` and review the diff.
-//! * `TALUS_VALKEY=/path/to/valkey-server` names a Valkey.
+//! * `TALUS_VALKEY=/path/to/valkey-server` names a Valkey, and `TALUS_REDIS8` a Redis 8.8.
 
 use needs::needs;
 
@@ -20,28 +20,31 @@ fn talus() -> Process {
     Process::talus(env!("CARGO_BIN_EXE_talus").into()).unwrap()
 }
 
+fn check_reference(mut server: Process) {
+    if crate::runner::updating() {
+        Suite::load().record(&mut server);
+    }
+    for mode in Mode::ALL {
+        Suite::load().run(&mut server, mode);
+    }
+}
+
 #[needs(redis)]
 #[test]
 fn redis_answers_as_recorded() {
-    let mut redis = Process::redis().unwrap();
-    if crate::runner::updating() {
-        Suite::load().record(&mut redis);
-    }
-    for mode in Mode::ALL {
-        Suite::load().run(&mut redis, mode);
-    }
+    check_reference(Process::redis().unwrap());
+}
+
+#[needs(redis8)]
+#[test]
+fn redis_8_answers_as_recorded() {
+    check_reference(Process::redis8().unwrap());
 }
 
 #[needs(valkey)]
 #[test]
 fn valkey_answers_as_recorded() {
-    let mut valkey = Process::valkey().unwrap();
-    if crate::runner::updating() {
-        Suite::load().record(&mut valkey);
-    }
-    for mode in Mode::ALL {
-        Suite::load().run(&mut valkey, mode);
-    }
+    check_reference(Process::valkey().unwrap());
 }
 
 #[test]

@@ -35,6 +35,7 @@ pub fn installed(variable: &str) -> PathBuf {
     let path = match variable {
         "TALUS_CLIENTS" => option_env!("TALUS_CLIENTS"),
         "TALUS_RCLONE" => option_env!("TALUS_RCLONE"),
+        "TALUS_REDIS8" => option_env!("TALUS_REDIS8"),
         "TALUS_VALKEY" => option_env!("TALUS_VALKEY"),
         _ => None,
     };

@@ -1,7 +1,4 @@
-//! Plays a session to Talus, Redis and Valkey, and compares.
-//!
-//! Where Redis is too old for a command, a second Valkey stands in for it. What an error says counts for
-//! nothing then, since Talus has the words of a Redis that is not there.
+//! Plays a session to Talus and to the references of a dialect, and compares the replies and the keys.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,20 +9,22 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use resp::{Reply, ReplyError, encode_request};
 use talus::clock::wall_clock_ms;
-use talus::commands::{Command, Group, all, find, lookup};
+use talus::commands::{Command, all, find};
 
 use super::Request;
+use super::dialect::{Dialect, is_newer};
 use super::rules::Rule;
 use crate::runner::render::render;
 use crate::runner::target::{Link, Target};
 use crate::runner::{Machine, Process};
 
 /// What is asked of every key at the end: all types, of which it has one.
-const CONTENTS: [&str; 8] = [
+const CONTENTS: [&str; 9] = [
     "TYPE <key>",
     "PEXPIRETIME <key>",
     "GET <key>",
     "HGETALL <key>",
+    "HPEXPIRETIME <key> FIELDS 8 a b c d e 1 2 3",
     "LRANGE <key> 0 -1",
     "SMEMBERS <key>",
     "ZRANGE <key> 0 -1 WITHSCORES",
@@ -33,23 +32,21 @@ const CONTENTS: [&str; 8] = [
 ];
 const DATABASES: [&str; 4] = ["0", "1", "2", "15"];
 
-/// The three servers. Talus is one in this process, whose time stands still during a session.
+/// The servers. Talus is one in this process, whose time stands still during a session.
 pub struct Judge {
     talus: Machine,
     talus_ms: u64,
-    redis: Process,
-    valkey: Process,
-    stand_in: Process,
-    /// Commands that neither of the others has, such as Pika's.
+    pub dialect: Dialect,
+    /// One or two.
+    references: Vec<Process>,
+    /// Commands that a reference lacks, such as Pika's.
     own: Vec<&'static Command>,
-    /// Commands that Valkey has and Redis has not heard of.
-    newer: Vec<&'static Command>,
     answers: usize,
     /// How often Redis and Valkey differed from each other, by command.
     apart: BTreeMap<&'static str, usize>,
 }
 
-/// What Talus answered, and what both others.
+/// What Talus answered, and what the references did.
 pub struct Difference {
     request: Request,
     ours: Option<Reply>,
@@ -65,14 +62,11 @@ enum Verdict {
 }
 
 impl Judge {
-    pub fn start() -> Self {
-        let (redis, valkey) = (Process::redis().unwrap(), Process::valkey().unwrap());
+    pub fn start(dialect: Dialect) -> Self {
         let (talus, talus_ms) = (Machine::new(), Machine::BEGIN_MS);
-        let stand_in = Process::valkey().unwrap();
-        let (own, mut newer) = (unknown_to(&valkey), unknown_to(&redis));
-        newer.retain(|row| own.iter().all(|own| own.id != row.id));
-        let (answers, apart) = (0, BTreeMap::new());
-        Self { talus, talus_ms, redis, valkey, stand_in, own, newer, answers, apart }
+        let references = dialect.start_references();
+        let own = references.iter().flat_map(unknown_to).collect();
+        Self { talus, talus_ms, dialect, references, own, answers: 0, apart: BTreeMap::new() }
     }
 
     /// Whether there is anybody to compare a command with.
@@ -80,32 +74,17 @@ impl Judge {
         self.own.iter().all(|own| row.name.split('|').next() != Some(own.name))
     }
 
-    /// Whether Redis is too old for a request.
-    pub fn is_newer(&self, request: &Request) -> bool {
-        find(request).is_ok_and(|row| self.newer.iter().any(|newer| newer.id == row.id))
-    }
-
-    /// Whether a request goes with those: of other groups Valkey alone is no judge.
-    pub fn is_beside_newer(&self, request: &Request) -> bool {
-        const SHARED: [Group; 3] = [Group::Generic, Group::Connection, Group::Transactions];
-        let has_newer = |group| self.newer.iter().any(|newer| newer.group == group);
-        find(request).is_ok_and(|row| SHARED.contains(&row.group) || has_newer(row.group))
-    }
-
-    fn are_newer(&self, requests: &[Request]) -> bool {
-        requests.iter().any(|request| self.is_newer(request))
+    /// Talus uses the error texts of Redis 7.0, and those of Redis 8 for commands that were added later.
+    fn compares_error_texts(&self, request: &Request) -> bool {
+        self.dialect == Dialect::Common || self.dialect == Dialect::Redis8 && is_newer(request)
     }
 
     /// The first answer in which Talus differs. In every other session RESP3 is spoken.
     pub fn difference(&mut self, session: &[Request], seed: u64) -> Option<Difference> {
         self.wind_the_clock();
         let protocol = if seed.is_multiple_of(2) { "2" } else { "3" };
-        let other = if self.are_newer(session) { &self.stand_in } else { &self.redis };
-        let mut links = [
-            self.talus.connect(0).unwrap(),
-            other.connect(0).unwrap(),
-            self.valkey.connect(0).unwrap(),
-        ];
+        let mut links = vec![self.talus.connect(0).unwrap()];
+        links.extend(self.references.iter().map(|server| server.connect(0).unwrap()));
         let begin = [request(&["FLUSHALL"]), request(&["HELLO", protocol])];
         for link in &mut links {
             ask(&mut **link, &begin);
@@ -123,19 +102,23 @@ impl Judge {
         self.talus_ms = now;
     }
 
-    fn compare(&mut self, links: &mut [Box<dyn Link>; 3], requests: &[Request]) -> Verdict {
-        let ([talus, redis, valkey], are_newer) = (links, self.are_newer(requests));
+    fn compare(&mut self, links: &mut [Box<dyn Link>], requests: &[Request]) -> Verdict {
+        let (talus, references) = links.split_first_mut().unwrap();
         // Of a session in which Talus panics every answer is missing.
         let ours = quietly(|| ask(&mut **talus, requests)).unwrap_or_else(|| {
             (self.talus, self.talus_ms) = (Machine::new(), Machine::BEGIN_MS);
             Vec::new()
         });
-        let theirs = ask(&mut **redis, requests).into_iter().zip(ask(&mut **valkey, requests));
+        let first = ask(&mut *references[0], requests);
+        // A single reference agrees with itself.
+        let second =
+            references.get_mut(1).map_or_else(|| first.clone(), |it| ask(&mut **it, requests));
+        let theirs = first.into_iter().zip(second);
         self.answers += requests.len();
         let (mut ours, mut queued) = (ours.into_iter(), Vec::new());
         for (request, (mut redis, mut valkey)) in requests.iter().zip(theirs) {
             let mut ours = ours.next();
-            if are_newer {
+            if !self.compares_error_texts(request) {
                 let all = [ours.as_mut(), Some(&mut redis), Some(&mut valkey)];
                 all.into_iter().flatten().for_each(forget_words);
             }
@@ -163,17 +146,18 @@ impl Judge {
         Verdict::Alike
     }
 
-    fn compare_keys(&mut self, links: &mut [Box<dyn Link>; 3]) -> Option<Difference> {
-        ask(&mut *links[0], &[request(&["DISCARD"])]);
-        ask(&mut *links[1], &[request(&["DISCARD"])]);
-        ask(&mut *links[2], &[request(&["DISCARD"])]);
+    fn compare_keys(&mut self, links: &mut [Box<dyn Link>]) -> Option<Difference> {
+        for link in links.iter_mut() {
+            ask(&mut **link, &[request(&["DISCARD"])]);
+        }
         for db in DATABASES {
             let list = [request(&["SELECT", db]), request(&["KEYS", "*"])];
             if let Verdict::Different(difference) = self.compare(links, &list) {
                 return Some(difference);
             }
             let Some(Reply::Array(keys)) = ask(&mut *links[0], &list).pop() else { return None };
-            let contents: Vec<Request> = keys.iter().flat_map(contents).collect();
+            let mut contents: Vec<Request> = keys.iter().flat_map(contents).collect();
+            contents.retain(|request| find(request).is_ok_and(|row| self.knows(row)));
             if let Verdict::Different(difference) = self.compare(links, &contents) {
                 return Some(difference);
             }
@@ -218,11 +202,7 @@ fn quietly<T>(action: impl FnOnce() -> T) -> Option<T> {
 
 fn contents(key: &Reply) -> impl Iterator<Item = Request> {
     let Reply::Bulk(key) = key.clone() else { panic!("{key:?} is no key") };
-    let known = CONTENTS.into_iter().filter(|line| {
-        let name = line.split(' ').next().unwrap();
-        lookup(name.as_bytes()).is_some()
-    });
-    known.map(move |line| {
+    CONTENTS.into_iter().map(move |line| {
         let word = |word: &str| if word == "<key>" { key.clone() } else { word.to_owned().into() };
         line.split(' ').map(word).collect()
     })

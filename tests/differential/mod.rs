@@ -2,7 +2,8 @@
 //!
 //! Requests are grown from the documented syntax of all rows that are about data (`requests/`), so that
 //! a new command is tried without being named here. What may differ by right stands in
-//! `differential/rules.rs`. Where Redis and Valkey differ from each other, a session ends.
+//! `differential/rules.rs`. Where Redis and Valkey differ from each other, a session ends. Commands and options
+//! that Redis 7.0 lacks are compared with Redis 8 and with Valkey separately (`differential/dialect.rs`).
 //!
 //! A session that fails is shortened by leaving out requests. Its last command is left out of the
 //! sessions after it, so that one run tells of all commands that fail.
@@ -12,30 +13,30 @@
 //!   that a change fails for what it does and not by chance.
 //! * `DIFFERENTIAL_SEED=17` begins with the session of that number.
 
+pub mod dialect;
 mod judge;
-mod rules;
+pub mod rules;
 
 use std::env;
 use std::fmt::Write;
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use crate::requests::Times;
 use crate::runner::render::quoted;
 use bytes::Bytes;
+use dialect::{Dialect, is_newer};
 use judge::{Difference, Judge};
 use needs::needs;
 use proptest::collection::vec;
 use proptest::prelude::*;
-use proptest::strategy::ValueTree;
+use proptest::strategy::{Union, ValueTree};
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 use talus::clock::wall_clock_ms;
 use talus::commands::{self, Command, Group, by_id, names};
 
 /// The words of a request.
 type Request = Vec<Bytes>;
-
-/// The sessions that are played every time: the first of them, and how many.
-const EVERY_TIME: (u64, u64) = (1, 1500);
 
 /// Each is one request or a few.
 const STEPS_MAX: usize = 50;
@@ -45,20 +46,39 @@ const LIVES_MS: std::ops::Range<i64> = 1_000_000..9_000_000_000;
 #[needs(redis, valkey)]
 #[test]
 fn random_sessions_are_answered_as_by_redis_and_valkey() {
-    let mut judge = Judge::start();
+    play(Dialect::Common, 1100);
+}
+
+#[needs(redis8)]
+#[test]
+fn newer_commands_are_answered_as_by_redis_8() {
+    play(Dialect::Redis8, 500);
+}
+
+#[needs(valkey)]
+#[test]
+fn newer_commands_are_answered_as_by_valkey() {
+    play(Dialect::Valkey, 400);
+}
+
+/// Plays `count` sessions, unless the environment sets a duration.
+fn play(dialect: Dialect, count: u64) {
+    // A judge replaces the panic hook of the process, so only one may run at a time.
+    static TURN: Mutex<()> = Mutex::new(());
+    let _turn = TURN.lock();
+    let mut judge = Judge::start(dialect);
+    let sessions = Union::new(dialect.subjects().iter().map(|it| sessions(&judge, it))).boxed();
     let number = |name: &str| env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
     let time = number("DIFFERENTIAL_SECONDS").map(Duration::from_secs);
-    let usual = if time.is_some() { wall_clock_ms() } else { EVERY_TIME.0 };
+    let usual = if time.is_some() { wall_clock_ms() } else { 1 };
     let first = number("DIFFERENTIAL_SEED").unwrap_or(usual);
-    let (begin, sessions, mut findings) = (Instant::now(), sessions(&judge), Vec::<Finding>::new());
+    let (begin, mut findings) = (Instant::now(), Vec::<Finding>::new());
     let mut seed = first;
-    while time.map_or(seed - first < EVERY_TIME.1, |time| begin.elapsed() < time) {
+    while time.map_or(seed - first < count, |time| begin.elapsed() < time) {
         let mut session = draw(&sessions, seed);
         session.retain(|it| !rules::is_foreign(it) && !findings.iter().any(|old| old.concerns(it)));
+        session.retain(|it| dialect.has_options_of(it));
         rules::remove_undefined(&mut session);
-        // A quarter is about commands that Redis is too old for.
-        let is_newer = (seed / 2).is_multiple_of(4);
-        session.retain(|it| if is_newer { judge.is_beside_newer(it) } else { !judge.is_newer(it) });
         findings.extend(look(&mut judge, session, seed));
         seed += 1;
     }
@@ -67,9 +87,9 @@ fn random_sessions_are_answered_as_by_redis_and_valkey() {
     assert!(findings.is_empty(), "{} commands are answered otherwise\n{report}", findings.len());
 }
 
-fn sessions(judge: &Judge) -> BoxedStrategy<Vec<Request>> {
+fn sessions(judge: &Judge, groups: &[Group]) -> BoxedStrategy<Vec<Request>> {
     let rows = names().enumerate().filter_map(|(id, _)| by_id(id)).filter(|row| judge.knows(row));
-    let rows = rows.filter(|row| is_about_data(row) && is_wanted(row));
+    let rows = rows.filter(|row| is_about_data(row) && is_wanted(row, groups));
     let times = Times { now: wall_clock_ms() as i64, lives: LIVES_MS };
     let request = crate::requests::requests(rows, &times);
     let step = prop_oneof![
@@ -86,10 +106,10 @@ fn is_about_data(row: &Command) -> bool {
     !row.is_internal() && !outlasts && (row.is_write() || row.is_read() || row.name == "select")
 }
 
-fn is_wanted(row: &Command) -> bool {
-    let shared = [Group::Generic, Group::Connection];
-    env::var("DIFFERENTIAL")
-        .map_or(true, |group| row.group.name() == group || shared.contains(&row.group))
+fn is_wanted(row: &Command, groups: &[Group]) -> bool {
+    let is_selected = env::var("DIFFERENTIAL").map_or(true, |group| row.group.name() == group);
+    [Group::Generic, Group::Connection].contains(&row.group)
+        || is_selected && (groups.is_empty() || groups.contains(&row.group))
 }
 
 fn transaction(requests: Vec<Request>) -> Vec<Request> {
@@ -124,6 +144,12 @@ struct Finding {
 fn look(judge: &mut Judge, session: Vec<Request>, seed: u64) -> Option<Finding> {
     let differs = |judge: &mut Judge, session: &[Request]| judge.difference(session, seed);
     (0..3).try_for_each(|_| differs(judge, &session).map(drop))?;
+    // Versions disagree about some older commands, so a single reference does not judge those.
+    let is_single = judge.dialect != Dialect::Common;
+    let older = Vec::from_iter(session.iter().filter(|it| !is_newer(it)).cloned());
+    if is_single && differs(judge, &older).is_some() {
+        return None;
+    }
     let (mut session, mut before) = (session, usize::MAX);
     // What ends a transaction can go only after what began it.
     while session.len() < before {
@@ -134,6 +160,9 @@ fn look(judge: &mut Judge, session: Vec<Request>, seed: u64) -> Option<Finding> 
                 session.insert(at, left_out);
             }
         }
+    }
+    if is_single && !session.iter().any(|it| is_newer(it)) {
+        return None;
     }
     let difference = differs(judge, &session)?;
     let rows = session.iter().rev().filter_map(|request| commands::find(request).ok());

@@ -85,8 +85,11 @@ const FOREIGN: &[(&str, IsMeant)] = &[
     ("scan", |request| request.iter().any(|word| word == "x")),
     // Redis counts only under a policy that evicts by frequency.
     ("object|freq", |_| true),
-    // Pika's, and our own.
-    ("set", |request| request.iter().any(|word| word == "VX" || word == "IFGT" || word == "IFGE")),
+    // Which members of a polygon come first depends on the cells, and on ties between distances.
+    ("geosearch", is_limited_polygon),
+    ("geosearchstore", is_limited_polygon),
+    // The references store keys that have already expired, which watchers notice.
+    ("msetex", has_past_deadline),
     // Elements of equal weight, or of none, may come in any order.
     ("sort", is_sorted_by_others),
     ("sort_ro", is_sorted_by_others),
@@ -117,6 +120,10 @@ const FOREIGN: &[(&str, IsMeant)] = &[
 
 fn is_sorted_by_others(request: &Request) -> bool {
     request.iter().any(|word| word.eq_ignore_ascii_case(b"BY"))
+}
+
+fn is_limited_polygon(request: &Request) -> bool {
+    ["BYPOLYGON", "COUNT"].into_iter().all(|option| request.iter().any(|word| word == option))
 }
 
 fn has_late_number(request: &Request) -> bool {

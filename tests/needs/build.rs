@@ -47,6 +47,7 @@ const NEEDS: &[(&str, &[Probe])] = &[
     ("prometheus", &[Program("prometheus"), Program("promtool")]),
     ("rclone", &[File("TALUS_RCLONE", "")]),
     ("redis", &[Program("redis-server"), Program("redis-cli"), Program("redis-check-rdb")]),
+    ("redis8", &[File("TALUS_REDIS8", "")]),
     ("redis_cli", &[Program("redis-cli")]),
     ("root", &[ROOT]),
     ("script", &[Program("script")]),

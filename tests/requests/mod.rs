@@ -42,12 +42,19 @@ const WORDS: &[(&str, &[&str])] = &[
     ("function-code", LIBRARIES),
     ("group", &["g", "g", "h"]),
     ("id", &["0", "1-1", "2", "9-0", "9-1", "9-2", "9-3", "$", "x"]),
+    ("ifdeq-digest", DIGESTS),
+    ("ifdne-digest", DIGESTS),
+    ("ifeq-value", COMPARED),
+    ("ifne-value", COMPARED),
     ("index1", DATABASES),
     ("index2", DATABASES),
     ("json", DOCUMENTS),
     ("last-id", &["9-0", "9-5", "x"]),
     ("lastid", &["1-1", "9-1"]),
+    ("lat", DEGREES),
     ("library-name", &["a", "b"]),
+    ("lon", DEGREES),
+    ("lowerbound", &["-100", "-4", "0", "0", "2", "0.5", "-inf", "x"]),
     ("max", BOUNDS),
     ("max-deleted-id", &["0-0", "1-1", "9-0"]),
     ("min", BOUNDS),
@@ -68,6 +75,7 @@ const WORDS: &[(&str, &[&str])] = &[
     // Redis adds the time that it is to the largest number, and comes out in the past.
     ("ttl", &["0", "0", "5000000", "7000000", "-1", "x"]),
     ("type", &["string", "list", "set", "zset", "hash", "stream", "x"]),
+    ("upperbound", &["-1", "1", "3", "10", "500", "2.5", "inf", "x"]),
     ("width", &["3", "3", "9000"]),
     ("xadd id", &["1-1", "2", "9-*", "9-*", "9-*", "9-*", "x"]),
     ("xautoclaim start", IDS),
@@ -112,6 +120,12 @@ const LIMITS: &[&str] = &[
 const BOUNDS: &[&str] = &[
     "-inf", "+inf", "0", "-1", "1", "(1", "2.5", "(3", "10", "-", "+", "[a", "(a", "[c", "(c", "x",
 ];
+
+/// Values that strings often have, and the digests of the first two.
+const COMPARED: &[&str] = &["1", "-1", "1", "-1", "2", "", "1.5"];
+const DIGESTS: &[&str] = &["65cd25028f98f158", "bc25a7b612cba21f"];
+/// Coordinates of polygon vertices.
+const DEGREES: &[&str] = &["-20.3", "-9.1", "-3.7", "0.6", "1.8", "7.9", "21.2", "44.4"];
 
 const RATES: &[&str] = &["0.01", "0.2", "0.0001", "1"];
 const DOCUMENTS: &[&str] =
@@ -237,9 +251,13 @@ impl Grower<'_> {
         let mut rest = arguments.iter();
         while let Some(argument) = rest.next() {
             grown.push(match rest.as_slice() {
-                [counted, ..] if ["numkeys", "numfields"].contains(&&*argument.name) => {
+                [counted, ..] if ["numkeys", "numfields", "numids"].contains(&&*argument.name) => {
                     rest.next();
-                    counted_run(self.once(counted))
+                    counted_run(self.once(counted), 1..4)
+                }
+                [vertex, ..] if argument.name == "num-vertices" => {
+                    rest.by_ref().for_each(drop);
+                    counted_run(self.once(vertex), 3..7)
                 }
                 [ids, ..] if argument.multiple && ids.name == "id" => {
                     rest.next();
@@ -320,9 +338,9 @@ fn repeated(once: Words) -> Words {
 }
 
 /// Keys or fields after how many they are, which seldom is wrong.
-fn counted_run(one: Words) -> Words {
+fn counted_run(one: Words, lengths: Range<usize>) -> Words {
     let error = prop_oneof![30 => Just(0), 1 => -3..3_i64];
-    (vec(one, 1..4), error)
+    (vec(one, lengths), error)
         .prop_map(|(all, error)| {
             let count = bytes(&(all.len() as i64 + error).to_string());
             [vec![count], all.concat()].concat()

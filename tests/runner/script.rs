@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! # A comment. Those at the top may be headers:
-//! # since: valkey        Debian's Redis is too old for this
+//! # since: valkey        Debian's Redis is too old for this; also `redis-8`, or `redis-8, valkey`
 //! # not: valkey          Valkey has changed this
 //! # talus-only           no other server has this
 //! # resp: 2              only in RESP2 (or 3)
@@ -38,6 +38,7 @@ use std::time::Duration;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Flavor {
     Redis,
+    Redis8,
     Valkey,
     Talus,
 }
@@ -145,14 +146,18 @@ impl Script {
         if self.header("talus-only").is_some() {
             return vec![Flavor::Talus];
         }
-        let mut flavors = vec![Flavor::Talus];
-        if self.header("since") != Some("valkey") {
-            flavors.push(Flavor::Redis);
-        }
-        if self.header("not") != Some("valkey") {
-            flavors.push(Flavor::Valkey);
-        }
-        flavors
+        let references = match (self.header("since"), self.header("not")) {
+            (Some(names), _) => names,
+            (None, Some("valkey")) => "redis",
+            (None, _) => "redis, valkey",
+        };
+        let references = references.split(", ").map(|name| match name {
+            "redis" => Flavor::Redis,
+            "redis-8" => Flavor::Redis8,
+            "valkey" => Flavor::Valkey,
+            _ => panic!("{}: unknown server {name}", self.name),
+        });
+        [Flavor::Talus].into_iter().chain(references).collect()
     }
 
     /// Every request that is sent as one.

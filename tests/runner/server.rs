@@ -30,6 +30,11 @@ impl Process {
         Self::start(Flavor::Redis, &program, redis_arguments)
     }
 
+    /// The Redis 8 named by the environment.
+    pub fn redis8() -> io::Result<Self> {
+        Self::start(Flavor::Redis8, &installed("TALUS_REDIS8"), redis_arguments)
+    }
+
     /// The Valkey named by the environment.
     pub fn valkey() -> io::Result<Self> {
         let program = installed("TALUS_VALKEY");
