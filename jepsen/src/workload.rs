@@ -95,7 +95,7 @@ pub struct Row {
 pub const ROWS: &[Row] = &[
     Row {
         name: "register",
-        about: "GET, SET and compare-and-set through WATCH, linearizable per key",
+        about: "GET, SET and compare-and-set (WATCH or conditional write), linearizable per key",
         on_etcd: true,
         make: || Box::new(register::Register::default()),
         judges: |history, patience| vec![wgl::check(history, patience)],

@@ -1,4 +1,4 @@
-//! Registers: GET, SET, and compare-and-set through WATCH.
+//! Registers: GET, SET, and compare-and-set through WATCH, `SET IFEQ`, `SET IFDEQ` and INCREX.
 //!
 //! Values are unique per key, so that a stale read is never excused by a later write of the same
 //! value; what a compare-and-set expects is what was last seen, so that many of them succeed.
@@ -97,11 +97,71 @@ fn write(seat: &mut Seat<'_>, key: &str, value: i64) -> Result<Option<i64>, Trou
 
 fn cas(seat: &mut Seat<'_>, key: &str, old: i64, new: i64) -> Result<Option<i64>, Trouble> {
     match seat.etcd() {
-        None => watched_cas(seat.redis()?, key, old, new)?,
+        None => redis_cas(seat.redis()?, key, old, new)?,
         Some(etcd) if etcd.cas(key, &old.to_string(), &new.to_string())? => {}
         Some(_) => return Err(Trouble::Unmet(format!("not {old}"))),
     }
     Ok(Some(new))
+}
+
+/// The new value selects the method.
+fn redis_cas(client: &mut Client, key: &str, old: i64, new: i64) -> Result<(), Trouble> {
+    let swapped = match new % 4 {
+        0 => return watched_cas(client, key, old, new),
+        1 => set_if(client, key, new, b"IFEQ", old.to_string().as_bytes()),
+        2 => digest_cas(client, key, old, new),
+        _ => increment_cas(client, key, old, new),
+    };
+    match swapped {
+        Ok(true) => Ok(()),
+        Ok(false) => Err(Trouble::Unmet(format!("not {old}"))),
+        Err(Trouble::Refused(error)) if is_unsupported(&error) => {
+            watched_cas(client, key, old, new)
+        }
+        Err(trouble) => Err(trouble),
+    }
+}
+
+/// Redis 7 and clusters below feature level 5 have no conditional writes.
+fn is_unsupported(error: &str) -> bool {
+    ["syntax error", "unknown command", "needs feature level"].iter().any(|it| error.contains(it))
+}
+
+fn set_if(
+    client: &mut Client,
+    key: &str,
+    new: i64,
+    condition: &[u8],
+    operand: &[u8],
+) -> Result<bool, Trouble> {
+    let new = new.to_string();
+    match client.write(&[b"SET".as_slice(), key.as_bytes(), new.as_bytes(), condition, operand])? {
+        Reply::Nil => Ok(false),
+        reply => reply.expect_ok().map(|()| true),
+    }
+}
+
+/// Values never repeat. If the digest still matches at the write, it belongs to the value that was read in between.
+fn digest_cas(client: &mut Client, key: &str, old: i64, new: i64) -> Result<bool, Trouble> {
+    let digest = match client.read(&["DIGEST", key])? {
+        Reply::Bulk(digest) => digest,
+        Reply::Nil => return Ok(false),
+        reply => return Err(Trouble::Impossible(format!("DIGEST gave {reply:?}"))),
+    };
+    Ok(client.read(&["GET", key])?.number()? == Some(old)
+        && set_if(client, key, new, b"IFDEQ", &digest)?)
+}
+
+/// With both bounds at `new`, adding the difference succeeds only from `old`.
+fn increment_cas(client: &mut Client, key: &str, old: i64, new: i64) -> Result<bool, Trouble> {
+    let (by, bound) = ((new - old).to_string(), new.to_string());
+    match client.write(&["INCREX", key, "BYINT", &by, "LBOUND", &bound, "UBOUND", &bound])? {
+        Reply::Array(pair) if pair == [Reply::Integer(new), Reply::Integer(new - old)] => Ok(true),
+        Reply::Array(pair) if matches!(pair[..], [Reply::Integer(_), Reply::Integer(0)]) => {
+            Ok(false)
+        }
+        reply => Err(Trouble::Impossible(format!("INCREX gave {reply:?}"))),
+    }
 }
 
 fn watched_cas(client: &mut Client, key: &str, old: i64, new: i64) -> Result<(), Trouble> {
