@@ -6,7 +6,9 @@
 use bytes::Bytes;
 use resp::{ReplyError, number};
 
-use super::{Command, Group, Handler, databases};
+use super::errors::refuse;
+use super::strings::float_cost;
+use super::{COMPATIBILITY_LEVEL, Command, Group, Handler, databases};
 
 /// The arguments of one request that have not been read yet.
 #[derive(Debug, Clone)]
@@ -17,6 +19,7 @@ pub struct Args<'a> {
     is_from_script: bool,
     has_deferred_error: bool,
     databases: u32,
+    level: u32,
 }
 
 impl<'a> Args<'a> {
@@ -30,6 +33,7 @@ impl<'a> Args<'a> {
             is_from_script: false,
             has_deferred_error: false,
             databases: databases::MAX,
+            level: u32::MAX,
         }
     }
 
@@ -44,9 +48,25 @@ impl<'a> Args<'a> {
         self.databases = count;
     }
 
+    /// Restricts the syntax to that of a feature level. By default, all known options are accepted.
+    #[doc(hidden)]
+    pub fn set_level(&mut self, level: u32) {
+        self.level = level;
+    }
+
+    /// Whether the options of Redis 8 and Valkey 9 are accepted. If not, parse exactly as feature level 4 does.
+    pub(crate) fn has_new_options(&self) -> bool {
+        self.level >= COMPATIBILITY_LEVEL
+    }
+
     /// The index of a database, if it exists.
     pub(crate) fn existing_database(&self, db: impl TryInto<u32>) -> Option<u32> {
         db.try_into().ok().filter(|&db| db < self.databases)
+    }
+
+    /// The highest database index.
+    pub(crate) fn last_database(&self) -> u32 {
+        self.databases.saturating_sub(1)
     }
 
     /// Whether a script makes the call.
@@ -64,8 +84,16 @@ impl<'a> Args<'a> {
         self.request
     }
 
-    /// What it may cost to round those that are scores or coordinates, of which a request may have any number.
+    /// What it may cost to round those that are scores, coordinates or the numbers of INCREX.
     pub fn rounding_steps(&self) -> u64 {
+        if self.command.name == "increx" {
+            return self
+                .rest
+                .iter()
+                .skip(1)
+                .map(|word| float_cost(word))
+                .fold(0, u64::saturating_add);
+        }
         if !matches!(self.command.group, Group::SortedSet | Group::Geo) {
             return 0;
         }
@@ -125,6 +153,12 @@ impl<'a> Args<'a> {
     pub fn number_or<N: TryFrom<i64>>(&mut self, otherwise: ReplyError) -> Result<N, ReplyError> {
         let integer = number::parse_i64(self.next()?);
         integer.and_then(|integer| N::try_from(integer).ok()).ok_or(otherwise)
+    }
+
+    /// The next argument as a number of keys or fields: a positive 32-bit integer.
+    pub(crate) fn positive_count(&mut self) -> Option<usize> {
+        let count: i32 = self.number_or(ReplyError::Syntax).ok()?;
+        usize::try_from(count).ok().filter(|count| *count > 0)
     }
 
     /// The next argument as a time to wait, in milliseconds.
@@ -189,6 +223,23 @@ impl<'a> Args<'a> {
     pub fn are_valid(mut self) -> bool {
         let Handler::Write { check, .. } = self.command.handler else { return true };
         check(&mut self).is_ok() && !self.has_deferred_error
+    }
+
+    /// Checks a write before it is proposed. If only the feature level makes it invalid, the error says so.
+    #[doc(hidden)]
+    pub fn check_write(&self, level: u32) -> Result<(), ReplyError> {
+        let Handler::Write { check, .. } = self.command.handler else { return Ok(()) };
+        let mut args = Self { level, ..self.clone() };
+        let checked = check(&mut args);
+        let is_invalid = checked.is_err() || args.has_deferred_error;
+        if is_invalid && !args.has_new_options() && self.clone().are_valid() {
+            let name = self.command.name;
+            return Err(refuse(format!(
+                "ERR this form of '{name}' needs feature level {COMPATIBILITY_LEVEL}, but the \
+                 cluster is at {level}; upgrade every node and finalize the upgrade"
+            )));
+        }
+        checked
     }
 
     /// The next argument, left in place.

@@ -34,11 +34,11 @@ pub(super) struct ScanOptions {
 }
 
 impl ElementScan {
-    /// Reads the arguments; NOVALUES is among them, if elements have values that can be left out.
-    pub fn parse(args: &mut Args<'_>, have_values: bool) -> Result<Self, ReplyError> {
+    /// Reads the arguments; `names_only` is the option that omits values or scores, if there is one.
+    pub fn parse(args: &mut Args<'_>, names_only: Option<&str>) -> Result<Self, ReplyError> {
         let key = args.bytes()?;
         let cursor = cursor(args.next()?).ok_or(ReplyError::InvalidCursor)?;
-        let options = ScanOptions::parse(args, have_values);
+        let options = ScanOptions::parse(args, names_only);
         args.rest();
         Ok(Self { key, cursor, options })
     }
@@ -55,7 +55,7 @@ impl ElementScan {
 }
 
 impl ScanOptions {
-    fn parse(args: &mut Args<'_>, have_values: bool) -> Result<Self, ReplyError> {
+    fn parse(args: &mut Args<'_>, names_only: Option<&str>) -> Result<Self, ReplyError> {
         let mut options = Self { count: SCAN_COUNT, without_values: false, pattern: None };
         while !args.is_empty() {
             if args.keyword_with_value("MATCH") {
@@ -63,7 +63,7 @@ impl ScanOptions {
             } else if args.keyword_with_value("COUNT") {
                 let count = usize::try_from(args.integer()?).ok().filter(|&count| count > 0);
                 options.count = count.ok_or(ReplyError::Syntax)?;
-            } else if have_values && args.keyword("NOVALUES") {
+            } else if names_only.is_some_and(|word| args.keyword(word)) {
                 options.without_values = true;
             } else {
                 return Err(ReplyError::Syntax);

@@ -129,6 +129,8 @@ pub enum Find {
     },
     /// The word where the run begins says how many there are; they follow it.
     Counted,
+    /// The same, with a value after each key.
+    CountedPairs,
     /// The first half of all words from there on: each has one in the second half.
     FirstHalf,
     /// There is one at most; clients cannot tell where, but this function can.
@@ -137,6 +139,17 @@ pub enum Find {
     Run(fn(&[Bytes]) -> Range<usize>),
     /// They may be any keys. The function tells what in a request reaches them, if anything does.
     Unnamed(fn(&[Bytes]) -> Option<&'static str>),
+}
+
+impl Find {
+    /// The distance from one key to the next, in words.
+    pub(crate) fn step(self) -> usize {
+        match self {
+            Self::Range { step, .. } => step,
+            Self::CountedPairs => 2,
+            _ => 1,
+        }
+    }
 }
 
 const ONE: Find = Find::Range { last: 0, step: 1 };
@@ -187,10 +200,11 @@ impl KeySpec {
             Find::Range { last, step } => {
                 (begin, (words + 1).saturating_sub(last.unsigned_abs()), step)
             }
-            Find::Counted => {
+            Find::Counted | Find::CountedPairs => {
+                let step = self.find.step();
                 let count = request.get(begin).and_then(|count| resp::number::parse_u64(count));
                 let count = count.and_then(|count| usize::try_from(count).ok()).unwrap_or(0);
-                (begin + 1, begin.saturating_add(count).saturating_add(1).min(words), 1)
+                (begin + 1, count.saturating_mul(step).saturating_add(begin + 1).min(words), step)
             }
             Find::FirstHalf => (begin, begin.midpoint(words), 1),
             Find::One(find) => find(request).map_or((words, words, 1), |at| (at, at + 1, 1)),
@@ -226,10 +240,30 @@ pub const READ_ALL: Keys = Keys(&[KeySpec::to_end(1, 1, READS)]);
 pub const CHANGE: Keys = Keys(&[KeySpec::one(1, CHANGES)]);
 /// One key, changed, and something of it returned.
 pub const EDIT: Keys = Keys(&[KeySpec::one(1, EDITS)]);
-/// One key, replaced; edited if the request says GET or VX.
+/// One key, replaced; edited if the request says GET or VX. As in Redis, IFEQ needs no read permission.
 pub const SET: Keys = Keys(&[KeySpec::one_depending(1, EDITS, |request| {
-    if says(request, 3, &["GET", "VX"]) { EDITS } else { REPLACES }
+    if says(request, 3, &["GET", "VX"]) {
+        EDITS
+    } else if says(request, 3, &["IFEQ", "IFNE", "IFDEQ", "IFDNE"]) {
+        CHANGES
+    } else {
+        REPLACES
+    }
 })]);
+/// One key, removed, possibly after a comparison.
+pub const DELEX: Keys =
+    Keys(&[KeySpec::one_depending(
+        1,
+        SHRINKS,
+        |request| {
+            if request.len() > 2 { SHRINKS } else { REMOVES }
+        },
+    )]);
+/// One key, removed.
+pub const REMOVE: Keys = Keys(&[KeySpec::one(1, REMOVES)]);
+/// A number of keys and those keys, each with a value that replaces it.
+pub const REPLACE_COUNTED_PAIRS: Keys =
+    Keys(&[KeySpec::new(REPLACES, Begin::Word(1), Find::CountedPairs)]);
 /// One key, read; edited if the request says SET or INCRBY.
 pub const BITFIELD: Keys = Keys(&[KeySpec::one_depending(1, EDITS, |request| {
     if says(request, 2, &["SET", "INCRBY"]) { EDITS } else { READS }

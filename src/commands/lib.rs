@@ -68,6 +68,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod transactions;
+mod unsupported;
 pub mod verbs;
 
 pub use args::Args;
@@ -121,6 +122,7 @@ pub fn run(txn: &mut Txn<'_>, request: &[Bytes]) -> Result<Reply> {
 /// The same for a request that was resolved before.
 fn run_args(txn: &mut Txn<'_>, args: &mut Args<'_>) -> Result<Reply> {
     let (command, held) = (args.command(), txn.steps().held());
+    args.set_level(txn.level());
     txn.steps().spend(args.rounding_steps())?;
     if command.names_database() {
         args.limit_databases(databases::count(&txn.view())?);
@@ -176,6 +178,7 @@ pub fn read(view: &View<'_>, request: &[Bytes], seed: u64) -> Result<Reply> {
 
 /// The same for a request that was resolved before, and has its budget if it needs one.
 fn read_args(view: &View<'_>, args: &mut Args<'_>, seed: u64) -> Result<Reply> {
+    args.set_level(view.level());
     view.steps().spend(args.rounding_steps())?;
     if lookups::may_have_many_keys(args.request()) {
         expect_keys(view, [args.request()]);
@@ -221,6 +224,7 @@ impl Command {
                 expect_keys(view, [request]);
             }
             let args = &mut Args::new(self, request);
+            args.set_level(view.level());
             view.steps().spend(args.rounding_steps())?;
             return give(view, args, out);
         }

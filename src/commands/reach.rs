@@ -40,6 +40,8 @@ pub enum Merge {
     And,
     /// One of those that are not null is drawn.
     Any,
+    /// The first one that is not null, or `NOSCRIPT`.
+    Script,
 }
 
 impl Command {
@@ -49,11 +51,12 @@ impl Command {
             "mget" => Reach::EachKey(1, Merge::Join),
             "mset" => Reach::EachKey(2, Merge::Same),
             "del" | "unlink" | "exists" | "touch" => Reach::EachKey(1, Merge::Sum),
-            "scan" | "slotsscan" => Reach::Cursor,
+            "scan" | "slotsscan" | "clusterscan" => Reach::Cursor,
             "flushall" | "flushdb" | "script|load" | "script|flush" => Reach::All(Merge::Same),
             "dbsize" => Reach::All(Merge::Sum),
             "keys" | "slotsinfo" => Reach::All(Merge::Join),
             "script|exists" => Reach::All(Merge::And),
+            "script|show" => Reach::All(Merge::Script),
             "randomkey" => Reach::All(Merge::Any),
             "talus.sweep" | "talus.evict" | "talus.keepscript" => Reach::Own,
             "talus.followshard" => Reach::Own,
@@ -85,6 +88,7 @@ impl Command {
     pub fn slots_of<'r>(&self, request: &'r [Bytes]) -> impl Iterator<Item = u16> + use<'r, '_> {
         let named = match (self.name, request.get(1)) {
             ("scan", Some(text)) => cursor(text).map(slot_of_cursor),
+            ("clusterscan", Some(text)) => Some(slot_of(text)),
             ("slotsscan", Some(slot)) => {
                 number::parse_u64(slot).map(|it| it.min(u64::from(SLOTS) - 1) as u16)
             }
@@ -105,6 +109,7 @@ impl Merge {
         let mut answers = answers.into_iter().filter(|it| *it != Reply::Null);
         let merged = match self {
             Self::Any => answers.nth(seed % answers.clone().count().max(1)),
+            Self::Script => answers.next().or_else(|| Some(super::scripting::no_source().into())),
             _ => answers.reduce(|one, other| self.both(one, other)),
         };
         merged.unwrap_or(Reply::Null)

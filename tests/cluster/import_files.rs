@@ -137,14 +137,20 @@ fn newer_options_are_translated_or_skipped() {
         "XADD s KEEPREF IDMP p i 1-0 a 1",
         "XADD s IDMP p i * a 1",
         "HSETEX h FIELDS 1 a 1 PXAT 4000000000000",
+        "MSETEX 2 a c b B",
         "BITOP DIFF d a b",
-        "ZUNIONSTORE y 1 z AGGREGATE COUNT",
+        "DELEX a",
+        "ZADD z 7 m",
+        "ZUNIONSTORE y 2 z z AGGREGATE COUNT",
+        "BITOP NAND d a b",
+        "ZUNIONSTORE y 1 z AGGREGATE MEDIAN",
     ]);
-    import(&cluster, "aof", &file, 1, &["`BITOP DIFF`", "--skip-unknown-commands"]);
+    import(&cluster, "aof", &file, 1, &["`BITOP NAND`", "--skip-unknown-commands"]);
     import(&cluster, "aof --skip-unknown-commands", &file, 2, &["left out: 2\n", "ZUNIONSTORE y"]);
     let found =
         ["XRANGE s - +", "HPEXPIRETIME h FIELDS 1 a"].map(|line| cluster.nodes[0].say(line));
     assert_eq!(found, ["1-0 a 1", "4000000000000"]);
+    assert_eq!(["MGET a d", "ZSCORE y m"].map(|line| cluster.nodes[0].say(line)), ["Null !", "2"]);
 }
 
 #[test]

@@ -8,8 +8,6 @@ use std::cmp::Ordering;
 
 use super::big::Natural;
 
-/// Text longer than this is no number: Redis's `MAX_LONG_DOUBLE_CHARS`.
-const TEXT_BYTES_MAX: usize = 5 * 1024;
 /// Digits after the point when written.
 const FRACTION_DIGITS: usize = 17;
 const MANTISSA_BITS: i64 = 64;
@@ -51,10 +49,23 @@ enum Magnitude {
 const ZERO: Magnitude = Magnitude::Finite { mantissa: 0, exponent: 0 };
 
 impl LongDouble {
+    /// Zero.
+    pub const POSITIVE_ZERO: Self = Self { negative: false, magnitude: ZERO };
+    /// The largest finite number.
+    pub const MAX: Self = Self {
+        negative: false,
+        magnitude: Magnitude::Finite {
+            mantissa: u64::MAX,
+            exponent: EXPONENT_MAX + 1 - MANTISSA_BITS,
+        },
+    };
+    /// Text of this length or more is not a number: Redis's `MAX_LONG_DOUBLE_CHARS`.
+    pub const TEXT_BYTES_MAX: usize = 5 * 1024;
+
     /// Reads decimal text, hexadecimal text as C writes it (`0x1.8p3`), `inf` or `infinity`. `None`
     /// if it is no number, or too large or too small to be one.
     pub fn parse(text: &[u8]) -> Option<Self> {
-        if text.len() >= TEXT_BYTES_MAX {
+        if text.len() >= Self::TEXT_BYTES_MAX {
             return None;
         }
         let (negative, unsigned) = match text {
@@ -93,6 +104,29 @@ impl LongDouble {
             Magnitude::Infinite => None,
             magnitude => Some(Self { negative, magnitude }),
         }
+    }
+
+    /// The number with the opposite sign.
+    pub const fn negated(self) -> Self {
+        Self { negative: !self.negative, ..self }
+    }
+
+    /// Compares numeric values. In contrast, `==` compares representations.
+    pub fn compare(self, other: Self) -> Ordering {
+        self.rank().cmp(&other.rank())
+    }
+
+    /// An integer that orders as the number does: the biased exponent above the normalized mantissa.
+    fn rank(self) -> i128 {
+        let magnitude = match self.magnitude {
+            Magnitude::Infinite => i128::MAX,
+            Magnitude::Finite { mantissa: 0, .. } => 0,
+            Magnitude::Finite { mantissa, exponent } => {
+                let biased = exponent + i64::from(mantissa.ilog2()) - EXPONENT_MIN;
+                (i128::from(biased) << 64) | i128::from(mantissa << mantissa.leading_zeros())
+            }
+        };
+        if self.negative { -magnitude } else { magnitude }
     }
 
     /// Whether this is a number with an end.
@@ -362,6 +396,16 @@ mod tests {
         for (text, expected) in cases {
             assert_eq!(shown(text), expected, "{text}");
         }
+    }
+
+    #[test]
+    fn numbers_compare_by_value() {
+        let number = |text: &str| LongDouble::parse(text.as_bytes()).expect("a number");
+        let ascending = ["-inf", "-1e4932", "-2", "-1.5", "0", "0x1p-16445", "0.1", "3", "inf"];
+        assert!(ascending.map(number).is_sorted_by(|a, b| a.compare(*b).is_lt()));
+        assert!(number("-0").compare(LongDouble::POSITIVE_ZERO).is_eq());
+        assert!(number("2").compare(number("2.000")).is_eq());
+        assert!(number("0xffffffffffffffffp16320").compare(LongDouble::MAX).is_eq());
     }
 
     #[test]

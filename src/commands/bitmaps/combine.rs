@@ -6,9 +6,10 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError};
 use storage::{LongString, Txn, View};
 
+use crate::errors::refuse;
 use crate::{Args, Parse, Result, Write};
 
-/// BITOP AND | OR | XOR | NOT destkey key [key ...]
+/// BITOP AND | OR | XOR | NOT | DIFF | DIFF1 | ANDOR | ONE destkey key [key ...]
 pub(super) struct BitOp {
     operation: Operation,
     destination: Bytes,
@@ -21,6 +22,14 @@ enum Operation {
     Or,
     Xor,
     Not,
+    /// Bits of the first source that no other source has.
+    Diff,
+    /// Bits of the other sources that the first one lacks.
+    Diff1,
+    /// Bits of the first source that another source has.
+    AndOr,
+    /// Bits that exactly one source has.
+    One,
 }
 
 impl Parse for BitOp {
@@ -30,6 +39,14 @@ impl Parse for BitOp {
         let sources = args.rest().to_vec();
         if operation == Operation::Not && sources.len() != 1 {
             return Err(ReplyError::BitopNot);
+        }
+        if matches!(operation, Operation::Diff | Operation::Diff1 | Operation::AndOr)
+            && sources.len() < 2
+        {
+            let name = String::from_utf8_lossy(&args.request()[1]).to_ascii_uppercase();
+            return Err(refuse(format!(
+                "ERR BITOP {name} must be called with at least two source keys."
+            )));
         }
         Ok(Self { operation, destination, sources })
     }
@@ -50,7 +67,14 @@ impl Write for BitOp {
 impl Operation {
     fn parse(args: &mut Args<'_>) -> Result<Self, ReplyError> {
         let words = [("AND", Self::And), ("OR", Self::Or), ("XOR", Self::Xor), ("NOT", Self::Not)];
-        let found = words.into_iter().find(|(word, _)| args.keyword(word));
+        let newer = [
+            ("DIFF", Self::Diff),
+            ("DIFF1", Self::Diff1),
+            ("ANDOR", Self::AndOr),
+            ("ONE", Self::One),
+        ];
+        let newer = args.has_new_options().then_some(newer).into_iter().flatten();
+        let found = words.into_iter().chain(newer).find(|(word, _)| args.keyword(word));
         found.map(|(_, operation)| operation).ok_or(ReplyError::Syntax)
     }
 
@@ -68,10 +92,23 @@ impl Operation {
         // AND clears the rest of the result after each shorter source.
         let passes = if self == Self::And { keys.len() as u64 } else { 1 };
         steps.spend(steps.rate(0, len + passes * len / 8))?;
+        if self == Self::One {
+            // For its second buffer, which is freed before the rows are made.
+            steps.spend(len)?;
+            return exactly_one(&sources, len as usize);
+        }
+        // The operation applies the remaining sources to the union of this many.
+        let united = match self {
+            Self::Not => 0,
+            Self::Diff1 | Self::AndOr => {
+                sources.rotate_left(1);
+                sources.len() - 1
+            }
+            _ => 1,
+        };
         let mut result = vec![0; len as usize];
         for (number, source) in sources.iter().enumerate() {
-            // The first one is what others are combined with.
-            let operation = if number == 0 && self != Self::Not { Self::Or } else { self };
+            let operation = if number < united { Self::Or } else { self };
             operation.add(&mut result, source.as_ref())?;
         }
         Ok(result)
@@ -87,7 +124,7 @@ impl Operation {
                 ControlFlow::Continue(())
             })?;
         }
-        if self == Self::And {
+        if matches!(self, Self::And | Self::AndOr) {
             rest.fill(0);
         }
         Ok(())
@@ -96,10 +133,28 @@ impl Operation {
     fn fold(self, result: &mut [u8], piece: &[u8]) {
         let pairs = result.iter_mut().zip(piece);
         match self {
-            Self::And => pairs.for_each(|(to, from)| *to &= from),
+            Self::And | Self::AndOr => pairs.for_each(|(to, from)| *to &= from),
             Self::Or => pairs.for_each(|(to, from)| *to |= from),
-            Self::Xor => pairs.for_each(|(to, from)| *to ^= from),
+            Self::Xor | Self::One => pairs.for_each(|(to, from)| *to ^= from),
             Self::Not => pairs.for_each(|(to, from)| *to = !from),
+            Self::Diff | Self::Diff1 => pairs.for_each(|(to, from)| *to &= !from),
         }
     }
+}
+
+/// The XOR of the sources, without the bits that several of them have.
+fn exactly_one(sources: &[Option<LongString<'_>>], len: usize) -> Result<Vec<u8>> {
+    let (mut result, mut repeated) = (vec![0_u8; len], vec![0_u8; len]);
+    for source in sources.iter().flatten() {
+        let mut offset = 0;
+        source.for_each_piece(0..source.len(), |piece| {
+            let bytes = repeated[offset..].iter_mut().zip(&result[offset..]).zip(piece);
+            bytes.for_each(|((repeated, seen), byte)| *repeated |= seen & byte);
+            Operation::One.fold(&mut result[offset..], piece);
+            offset += piece.len();
+            ControlFlow::Continue(())
+        })?;
+    }
+    Operation::Diff.fold(&mut result, &repeated);
+    Ok(result)
 }

@@ -56,7 +56,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
                 "2.6.0",
                 "O(N)",
                 "Combines strings bit by bit and stores the result.",
-                "{AND | OR | XOR | NOT} destkey:key key...",
+                "{AND | OR | XOR | NOT | DIFF | DIFF1 | ANDOR | ONE} destkey:key key...",
             ),
         Command::write::<BitField>("bitfield", at_least(2), key_specs::BITFIELD)
             .denies_oom()

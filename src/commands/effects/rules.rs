@@ -43,6 +43,7 @@ const RULES: &[(&str, Rule)] = &[
     ("spop", EachKey(members_popped)),
     ("hsetnx hincrby hincrbyfloat", EachKey(|done, out| field(done, &done.args.request()[2], out))),
     ("hexpire hpexpire hexpireat hpexpireat hpersist hgetex hgetdel", EachKey(fields::<1>)),
+    ("increx", EachKey(incremented)),
     ("hsetex", EachKey(fields::<2>)),
     ("xadd", EachKey(streams::added)),
     ("xtrim", EachKey(streams::trimmed)),
@@ -76,6 +77,12 @@ fn value(done: &Done<'_>, out: &mut Effects) -> Result<()> {
         out.remove(done.key(), done.before());
     }
     rebuild(done.view, done.key(), &header, out)
+}
+
+/// The new value, under the event of the increment instead of the TTL change that follows it.
+fn incremented(done: &Done<'_>, out: &mut Effects) -> Result<()> {
+    let change = &done.changes[0].1;
+    value(done, out.about(change.db, change.after, change.event))
 }
 
 /// The request itself, which Redis knows and carries out alike.
@@ -145,8 +152,9 @@ fn members_popped(done: &Done<'_>, out: &mut Effects) -> Result<()> {
 /// Those behind `FIELDS numfields`, each of which has so many words.
 fn fields<const WORDS: usize>(done: &Done<'_>, out: &mut Effects) -> Result<()> {
     let is_option = |word: &&Bytes| !word.eq_ignore_ascii_case(b"FIELDS");
-    let named = done.args.request()[2..].iter().skip_while(is_option).skip(2);
-    named.step_by(WORDS).try_for_each(|name| field(done, name, out))
+    let mut words = done.args.request()[2..].iter().skip_while(is_option).skip(1);
+    let count = words.next().and_then(|count| resp::number::parse_u64(count)).unwrap_or(0);
+    words.step_by(WORDS).take(count as usize).try_for_each(|name| field(done, name, out))
 }
 
 /// A field as it is now.

@@ -3,6 +3,7 @@
 mod add;
 mod cell;
 mod place;
+mod polygon;
 mod query;
 mod search;
 mod shape;
@@ -31,13 +32,18 @@ const MEMBER_SYNTAX: &str = "key member radius:double {M | KM | FT | MI} \
 const STORING_MEMBER_SYNTAX: &str = "key member radius:double {M | KM | FT | MI} \
     [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count:integer [ANY]] [ASC | DESC] \
     [STORE key:key | STOREDIST key:key]";
-const SEARCH_SYNTAX: &str = "key {FROMMEMBER member | FROMLONLAT longitude:double latitude:double} \
+const SEARCH_SYNTAX: &str = "key \
+    {{FROMMEMBER member | FROMLONLAT longitude:double latitude:double} \
     {BYRADIUS radius:double {M | KM | FT | MI} | BYBOX width:double height:double \
-    {M | KM | FT | MI}} [ASC | DESC] [COUNT count:integer [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]";
+    {M | KM | FT | MI}} | BYPOLYGON num-vertices:integer {lon:double lat:double} \
+    {lon:double lat:double} {lon:double lat:double}...} \
+    [ASC | DESC] [COUNT count:integer [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]";
 const STORING_SEARCH_SYNTAX: &str = "destination:key source:key \
-    {FROMMEMBER member | FROMLONLAT longitude:double latitude:double} \
+    {{FROMMEMBER member | FROMLONLAT longitude:double latitude:double} \
     {BYRADIUS radius:double {M | KM | FT | MI} | BYBOX width:double height:double \
-    {M | KM | FT | MI}} [ASC | DESC] [COUNT count:integer [ANY]] [STOREDIST]";
+    {M | KM | FT | MI}} | BYPOLYGON num-vertices:integer {lon:double lat:double} \
+    {lon:double lat:double} {lon:double lat:double}...} \
+    [ASC | DESC] [COUNT count:integer [ANY]] [STOREDIST]";
 
 pub(super) static TABLE: &[Command] = &Command::family(
     Group::Geo,
@@ -105,7 +111,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
         Command::read::<GeoSearch>("geosearch", at_least(7), key_specs::READ).docs(
             "6.2.0",
             SEARCH,
-            "Returns the members within a circle or a box.",
+            "Returns the members within a circle, a box or a polygon.",
             SEARCH_SYNTAX,
         ),
         Command::write::<GeoSearchStore>("geosearchstore", at_least(8), key_specs::STORE)
@@ -113,7 +119,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
             .docs(
                 "6.2.0",
                 SEARCH,
-                "Stores the members within a circle or a box.",
+                "Stores the members within a circle, a box or a polygon.",
                 STORING_SEARCH_SYNTAX,
             ),
     ],

@@ -6,6 +6,7 @@ use resp::ReplyError;
 use super::add::position;
 use super::cell::Position;
 use super::place::unit;
+use super::polygon::Polygon;
 use super::shape::Shape;
 use crate::Args;
 use crate::errors::refuse;
@@ -169,7 +170,14 @@ impl Options {
         let from_member = matches!(self.center, Some(Center::Member(_)));
         let is_circle = matches!(self.area, Some((Shape::Circle { .. }, _)));
         let is_box = matches!(self.area, Some((Shape::Box { .. }, _)));
-        if !from_position && args.keyword_with_value("FROMMEMBER") {
+        let is_polygon = matches!(self.area, Some((Shape::Polygon(_), _)));
+        let allows_polygon =
+            args.has_new_options() && self.center.is_none() && !is_circle && !is_box;
+        if allows_polygon && args.len() > 2 && args.keyword("BYPOLYGON") {
+            self.area = Some((Shape::Polygon(Polygon::parse(args)?), 1.0));
+        } else if is_polygon {
+            return Ok(false);
+        } else if !from_position && args.keyword_with_value("FROMMEMBER") {
             self.center = Some(Center::Member(args.bytes()?));
         } else if !from_member && args.len() > 2 && args.keyword("FROMLONLAT") {
             self.center = Some(Center::Position(position(args)?));
@@ -194,10 +202,10 @@ impl Options {
             let name = args.name_as_said();
             refuse(format!("ERR exactly one of {these} can be specified for {name}"))
         };
-        if self.center.is_none() {
+        if self.center.is_none() && !matches!(self.area, Some((Shape::Polygon(_), _))) {
             return Err(one_of("FROMMEMBER or FROMLONLAT"));
         }
-        let (shape, unit) = self.area.ok_or_else(|| one_of("BYRADIUS and BYBOX"))?;
+        let (shape, unit) = self.area.take().ok_or_else(|| one_of("BYRADIUS and BYBOX"))?;
         if self.any && self.count.is_none() {
             return Err(refuse("ERR the ANY argument requires COUNT argument"));
         }

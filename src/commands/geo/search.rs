@@ -9,6 +9,7 @@ use storage::{SortedSet, Txn, View};
 use super::cell::Position;
 use super::place::{coordinates, length, position_of};
 use super::query::{Asker, Center, Options, Order, Query, Shows};
+use super::shape::Shape;
 use crate::elements::Sieve;
 use crate::errors::refuse;
 use crate::sorted_sets::store;
@@ -16,6 +17,8 @@ use crate::{Args, Parse, Read, Result, Write};
 
 /// What it costs to measure a distance, in [`storage::Steps`].
 const DISTANCE_STEPS: u64 = 200;
+/// The cost of testing a candidate against one edge of a polygon.
+const EDGE_STEPS: u64 = 5;
 /// The cost of copying and sorting a match, from feature level 5.
 const PLACE_STEPS: u64 = 300;
 
@@ -60,6 +63,13 @@ impl Search {
             self.circle.clone()?;
         }
         let query = self.query.as_ref().map_err(Clone::clone)?;
+        let center = match &query.shape {
+            Shape::Polygon(polygon) => {
+                view.steps().spend(2 * DISTANCE_STEPS * polygon.vertex_count())?;
+                Some(polygon.center())
+            }
+            _ => center,
+        };
         let mut places = match center {
             Some(center) => places_within(view, &set, center, query)?,
             None => Vec::new(),
@@ -119,11 +129,12 @@ fn places_within(
 ) -> Result<Vec<Place>> {
     let enough = query.count.filter(|_| query.any).unwrap_or(usize::MAX);
     let (mut places, sieve) = (Vec::new(), Sieve::new(view.steps()));
+    let cost = DISTANCE_STEPS + EDGE_STEPS * query.shape.edges();
     for scores in query.shape.cover(center) {
         let range = set.below(scores.start, false)?..set.below(scores.end, false)?;
         set.for_each(range, |member, score| {
             sieve.release();
-            if places.len() == enough || view.steps().spend(DISTANCE_STEPS).is_err() {
+            if places.len() == enough || view.steps().spend(cost).is_err() {
                 return ControlFlow::Break(());
             }
             if let Some(distance) = query.shape.distance(center, Position::of(score)) {
@@ -152,7 +163,7 @@ impl Place {
 }
 
 /// GEOSEARCH key FROMMEMBER member | FROMLONLAT longitude latitude
-/// BYRADIUS radius unit | BYBOX width height unit [options]
+/// BYRADIUS radius unit | BYBOX width height unit [options], or key BYPOLYGON vertices [options]
 pub(super) struct GeoSearch(Search);
 
 impl Parse for GeoSearch {
@@ -163,7 +174,11 @@ impl Parse for GeoSearch {
 
 impl Read for GeoSearch {
     fn read(&self, view: &View<'_>) -> Result<Reply> {
-        self.0.answer(view)
+        if !matches!(self.0.query, Ok(Query { shape: Shape::Polygon(_), .. })) {
+            return self.0.answer(view);
+        }
+        // The work is the product of candidates and edges, so the size of the data does not bound it.
+        crate::within_read_budget(view, || self.0.answer(view))
     }
 }
 

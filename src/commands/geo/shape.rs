@@ -6,15 +6,17 @@
 use std::ops::Range;
 
 use super::cell::{Position, Reach, cover};
+use super::polygon::Polygon;
 
 /// As Redis takes it.
 const EARTH_RADIUS_M: f64 = 6_372_797.560_856;
 
 /// What is looked for, around a center. In metres.
-#[derive(Debug, Clone, Copy, PartialEq)]
+#[derive(Debug, Clone, PartialEq)]
 pub(super) enum Shape {
     Circle { radius: f64 },
     Box { width: f64, height: f64 },
+    Polygon(Polygon),
 }
 
 /// The distance of two places in metres, by the haversine formula.
@@ -26,9 +28,15 @@ pub(super) fn distance(a: Position, b: Position) -> f64 {
 }
 
 impl Shape {
+    /// How many polygon edges each candidate is tested against.
+    pub fn edges(&self) -> u64 {
+        if let Self::Polygon(polygon) = self { polygon.vertex_count() } else { 0 }
+    }
+
     /// The distance of a place from the center, if it is within.
-    pub fn distance(self, center: Position, place: Position) -> Option<f64> {
-        let is_within = match self {
+    pub fn distance(&self, center: Position, place: Position) -> Option<f64> {
+        let is_within = match *self {
+            Self::Polygon(ref polygon) => polygon.contains(place),
             Self::Circle { radius } => distance(center, place) <= radius,
             Self::Box { width, height } => {
                 // To the north or south first, then straight to the east or west.
@@ -40,8 +48,9 @@ impl Shape {
     }
 
     /// Ranges of scores that have all places within. What is nearest tends to come first.
-    pub fn cover(self, center: Position) -> Vec<Range<f64>> {
-        let (width, height, radius) = match self {
+    pub fn cover(&self, center: Position) -> Vec<Range<f64>> {
+        let (width, height, radius) = match *self {
+            Self::Polygon(ref polygon) => return cover(center, &polygon.reach(center)),
             Self::Circle { radius } => (2.0 * radius, 2.0 * radius, radius),
             Self::Box { width, height } => (width, height, libm::hypot(width, height) / 2.0),
         };

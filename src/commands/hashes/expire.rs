@@ -4,8 +4,8 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError};
 use storage::{FieldEdit, HashMut, Millis, Txn};
 
-use super::batch;
 use super::fields::{self, expiry};
+use super::{batch, options};
 use crate::keys::Conditions;
 use crate::strings::{Expiry, Origin, Unit};
 use crate::{Args, Parse, Result, Write};
@@ -48,8 +48,11 @@ impl<const MILLIS: bool, const ABSOLUTE: bool> Parse for SetDeadline<MILLIS, ABS
         let key = args.bytes()?;
         let change = args.rest_by(|args| {
             let expiry = expiry(args.command().name, args.next()?, unit, origin)?;
-            let conditions = Conditions::one(args);
-            let fields = fields::parse(args, "ERR Parameter `numFields` should be greater than 0")?;
+            let (conditions, fields) = if args.has_new_options() {
+                options::of_expire(args)?
+            } else {
+                (Conditions::one(args), fields::parse(args, options::INVALID_EXPIRE_COUNT)?)
+            };
             Ok(Change { expiry, conditions, fields })
         });
         Ok(Self { key, change })

@@ -10,6 +10,7 @@ mod fields;
 mod get;
 mod getex;
 mod incr;
+mod options;
 mod set;
 mod setex;
 mod some;
@@ -34,9 +35,9 @@ const FIELDS: &str = "key {FIELDS numfields:integer field...}";
 const HGETEX_SYNTAX: &str = "key [EX seconds:integer | PX milliseconds:integer | \
      EXAT unix-time-seconds:unix-time | PXAT unix-time-milliseconds:unix-time | PERSIST] \
      {FIELDS numfields:integer field...}";
-const HSETEX_SYNTAX: &str = "key [FNX | FXX] [EX seconds:integer | PX milliseconds:integer | \
-     EXAT unix-time-seconds:unix-time | PXAT unix-time-milliseconds:unix-time | KEEPTTL] \
-     {FIELDS numfields:integer {field value}...}";
+const HSETEX_SYNTAX: &str = "key [NX | XX] [FNX | FXX] [EX seconds:integer | \
+     PX milliseconds:integer | EXAT unix-time-seconds:unix-time | \
+     PXAT unix-time-milliseconds:unix-time | KEEPTTL] {FIELDS numfields:integer {field value}...}";
 
 pub(super) static TABLE: &[Command] = &Command::family(
     Group::Hash,

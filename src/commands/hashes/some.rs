@@ -46,7 +46,7 @@ pub(super) struct HScan(ElementScan);
 
 impl Parse for HScan {
     fn parse(args: &mut Args<'_>) -> Result<Self, ReplyError> {
-        ElementScan::parse(args, true).map(Self)
+        ElementScan::parse(args, Some("NOVALUES")).map(Self)
     }
 }
 

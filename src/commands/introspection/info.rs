@@ -107,12 +107,12 @@ fn find_keys(find: Find) -> Reply {
     match find {
         Find::Range { last, step } => range(last, step, 0),
         Find::FirstHalf => range(-1, 1, 2),
-        Find::Counted => typed(
+        counted @ (Find::Counted | Find::CountedPairs) => typed(
             "keynum",
             Reply::named([
                 ("keynumidx", Reply::Integer(0)),
                 ("firstkey", Reply::Integer(1)),
-                ("keystep", Reply::Integer(1)),
+                ("keystep", Reply::count(counted.step())),
             ]),
         ),
         Find::One(_) | Find::Run(_) | Find::Unnamed(_) => typed("unknown", Reply::named([])),

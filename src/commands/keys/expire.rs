@@ -82,7 +82,13 @@ impl Conditions {
         given
     }
 
-    fn read(&mut self, args: &mut Args<'_>) -> bool {
+    /// How many different conditions were given.
+    pub fn count(&self) -> usize {
+        [self.nx, self.xx, self.gt, self.lt].into_iter().filter(|is_given| *is_given).count()
+    }
+
+    /// Adds the next argument if it is a condition.
+    pub fn read(&mut self, args: &mut Args<'_>) -> bool {
         let Self { nx, xx, gt, lt } = self;
         let mut words = [("NX", nx), ("XX", xx), ("GT", gt), ("LT", lt)].into_iter();
         let found = words.find(|(word, _)| args.keyword(word));

@@ -95,7 +95,7 @@ pub(super) struct SScan(ElementScan);
 
 impl Parse for SScan {
     fn parse(args: &mut Args<'_>) -> Result<Self, ReplyError> {
-        ElementScan::parse(args, false).map(Self)
+        ElementScan::parse(args, None).map(Self)
     }
 }
 

@@ -47,6 +47,8 @@ type Aggregate = fn(f64, f64) -> f64;
 struct Options {
     weights: Vec<f64>,
     aggregate: Aggregate,
+    /// AGGREGATE COUNT: a sum in which every score is 1.
+    counts: bool,
     with_scores: bool,
 }
 
@@ -57,7 +59,8 @@ impl Options {
         has_weights: bool,
         shows_scores: bool,
     ) -> Result<Self, ReplyError> {
-        let mut options = Self { weights: vec![1.0; inputs], aggregate: sum, with_scores: false };
+        let mut options =
+            Self { weights: vec![1.0; inputs], aggregate: sum, counts: false, with_scores: false };
         while !args.is_empty() {
             if has_weights && args.len() > inputs && args.keyword("WEIGHTS") {
                 for weight in &mut options.weights {
@@ -65,7 +68,9 @@ impl Options {
                         args.float().map_err(|_| refuse("ERR weight value is not a float"))?;
                 }
             } else if has_weights && args.keyword_with_value("AGGREGATE") {
-                options.aggregate = aggregate(args)?;
+                options.counts = args.has_new_options() && args.keyword("COUNT");
+                options.aggregate =
+                    if options.counts { sum as Aggregate } else { aggregate(args)? };
             } else if shows_scores && args.keyword("WITHSCORES") {
                 options.with_scores = true;
             } else {
@@ -108,9 +113,9 @@ impl<O: Operation> Combine<O> {
     /// The result in any order, and whether scores are to be shown.
     fn combined(&self, view: &View<'_>) -> Result<(Vec<Scored>, bool)> {
         let mut inputs = inputs(view, &self.keys)?;
-        let Options { weights, aggregate, with_scores } = self.options.clone()?;
+        let Options { weights, aggregate, counts, with_scores } = self.options.clone()?;
         for (input, weight) in inputs.iter_mut().zip(weights) {
-            input.weight = weight;
+            (input.weight, input.ignores_scores) = (weight, counts);
         }
         let members = O::combine(view, inputs, aggregate)?;
         spend_on_members(view.steps(), members.len() as u64)?;
@@ -159,6 +164,7 @@ impl<O: Operation> Write for CombineAndStore<O> {
 pub(super) struct Input<'v> {
     members: Members<'v>,
     weight: f64,
+    ignores_scores: bool,
 }
 
 enum Members<'v> {
@@ -176,7 +182,7 @@ impl<'v> Input<'v> {
             Err(storage::Error::WrongType) => Members::Plain(view.set(key)?),
             members => Members::Scored(members?),
         };
-        Ok(Self { members, weight: 1.0 })
+        Ok(Self { members, weight: 1.0, ignores_scores: false })
     }
 
     fn len(&self) -> u64 {
@@ -186,12 +192,16 @@ impl<'v> Input<'v> {
         }
     }
 
+    fn weighted(&self, score: f64) -> f64 {
+        if self.ignores_scores { self.weight } else { score * self.weight }
+    }
+
     fn score(&self, member: &[u8]) -> Result<Option<f64>> {
         let score = match &self.members {
             Members::Plain(set) => set.contains(member)?.then_some(1.0),
             Members::Scored(set) => set.score(member)?,
         };
-        Ok(score.map(|score| score * self.weight))
+        Ok(score.map(|score| self.weighted(score)))
     }
 
     /// Calls `f` with all members until it breaks.
@@ -203,7 +213,7 @@ impl<'v> Input<'v> {
         let mut result = Ok(());
         let mut f = |member, score: f64| {
             sieve.release();
-            f(member, or_zero(score * self.weight)).unwrap_or_else(|error| {
+            f(member, or_zero(self.weighted(score))).unwrap_or_else(|error| {
                 result = Err(error);
                 ControlFlow::Break(())
             })

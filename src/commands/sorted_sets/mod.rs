@@ -38,10 +38,10 @@ const RANGE_SYNTAX: &str =
     "key start stop [BYSCORE | BYLEX] [REV] [LIMIT offset:integer count:integer] [WITHSCORES]";
 const STORE_RANGE_SYNTAX: &str =
     "dst:key src:key min max [BYSCORE | BYLEX] [REV] [LIMIT offset:integer count:integer]";
-const COMBINE_SYNTAX: &str =
-    "numkeys:integer key... [WEIGHTS weight:double...] [AGGREGATE {SUM | MIN | MAX}] [WITHSCORES]";
+const COMBINE_SYNTAX: &str = "numkeys:integer key... [WEIGHTS weight:double...] \
+    [AGGREGATE {SUM | MIN | MAX | COUNT}] [WITHSCORES]";
 const STORE_SYNTAX: &str = "destination:key numkeys:integer key... [WEIGHTS weight:double...] \
-    [AGGREGATE {SUM | MIN | MAX}]";
+    [AGGREGATE {SUM | MIN | MAX | COUNT}]";
 
 pub(super) static TABLE: &[Command] = &Command::family(
     Group::SortedSet,
@@ -266,7 +266,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
                 "2.8.0",
                 "O(1) for every call, O(N) for all members",
                 "Scans members and scores with a cursor.",
-                "key cursor:integer [MATCH pattern:pattern] [COUNT count:integer]",
+                "key cursor:integer [MATCH pattern:pattern] [COUNT count:integer] [NOSCORES]",
             ),
         Command::read::<ZScore>("zscore", exactly(3), key_specs::READ).fast().docs(
             "1.2.0",

@@ -40,12 +40,13 @@ impl Sample for ZRandMember {
     }
 }
 
-/// ZSCAN key cursor [MATCH pattern] [COUNT count]
+/// ZSCAN key cursor [MATCH pattern] [COUNT count] [NOSCORES]
 pub(super) struct ZScan(ElementScan);
 
 impl Parse for ZScan {
     fn parse(args: &mut Args<'_>) -> Result<Self, ReplyError> {
-        ElementScan::parse(args, false).map(Self)
+        let without_scores = args.has_new_options().then_some("NOSCORES");
+        ElementScan::parse(args, without_scores).map(Self)
     }
 }
 
@@ -64,7 +65,8 @@ impl Read for ZScan {
         let options = self.0.options()?;
         let next = set.scan(self.0.cursor, options.count, |member, score| {
             if options.takes(view.steps(), &member) {
-                found.extend([Reply::Bulk(member), Reply::bulk(text(score))]);
+                found.push(Reply::Bulk(member));
+                found.extend((!options.without_values).then(|| Reply::bulk(text(score))));
             }
         })?;
         Ok(ElementScan::reply(next, found))

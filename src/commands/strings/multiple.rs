@@ -1,10 +1,12 @@
-//! MGET, MSET, MSETNX: several keys at once.
+//! MGET, MSET, MSETNX, MSETEX: several keys at once.
 
 use bytes::Bytes;
 use resp::{Reply, ReplyError, ReplyWriter};
 use storage::{PREFETCHED_MAX, Txn, View};
 
 use super::range::give_string;
+use super::set::{Lifetime, LifetimeOption};
+use crate::errors::refuse;
 use crate::{Args, Parse, Read, Result, Write};
 
 /// MGET key [key ...]
@@ -67,7 +69,7 @@ impl Parse for MSet {
 
 impl Write for MSet {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
-        set_all(txn, &self.pairs)?;
+        set_all(txn, &self.pairs, &Lifetime::Forever)?;
         Ok(Reply::OK)
     }
 }
@@ -90,7 +92,52 @@ impl Write for MSetNx {
                 return Ok(Reply::Integer(0));
             }
         }
-        set_all(txn, &self.pairs)?;
+        set_all(txn, &self.pairs, &Lifetime::Forever)?;
+        Ok(Reply::Integer(1))
+    }
+}
+
+/// MSETEX numkeys key value [key value ...] [NX | XX] [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]
+pub(super) struct MSetEx {
+    pairs: Vec<(Bytes, Bytes)>,
+    /// Whether all keys must exist (XX), or none (NX).
+    must_exist: Option<bool>,
+    lifetime: Lifetime,
+}
+
+impl Parse for MSetEx {
+    fn parse(args: &mut Args<'_>) -> Result<Self, ReplyError> {
+        let count = args.positive_count().ok_or_else(|| refuse("ERR invalid numkeys value"))?;
+        if count > args.len() / 2 {
+            return Err(refuse("ERR wrong number of key-value pairs"));
+        }
+        let mut pairs = Vec::with_capacity(count);
+        for _ in 0..count {
+            pairs.push((args.bytes()?, args.bytes()?));
+        }
+        let (mut must_exist, mut lifetime) = (None, LifetimeOption::default());
+        while !args.is_empty() {
+            match args.either("XX", "NX") {
+                Some(exists) if must_exist == Some(!exists) => return Err(ReplyError::Syntax),
+                Some(exists) => must_exist = Some(exists),
+                None => lifetime.read(args)?,
+            }
+        }
+        Ok(Self { pairs, must_exist, lifetime: lifetime.finish(args.command().name)? })
+    }
+}
+
+impl Write for MSetEx {
+    fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
+        self.lifetime.check(txn)?;
+        if let Some(must_exist) = self.must_exist {
+            for (key, _) in &self.pairs {
+                if txn.exists(key)? != must_exist {
+                    return Ok(Reply::Integer(0));
+                }
+            }
+        }
+        set_all(txn, &self.pairs, &self.lifetime)?;
         Ok(Reply::Integer(1))
     }
 }
@@ -104,10 +151,10 @@ pub(crate) fn pairs(args: &mut Args<'_>) -> Result<Vec<(Bytes, Bytes)>, ReplyErr
 }
 
 /// In order: of a key given twice, the last value stays.
-fn set_all(txn: &mut Txn<'_>, pairs: &[(Bytes, Bytes)]) -> Result<()> {
+fn set_all(txn: &mut Txn<'_>, pairs: &[(Bytes, Bytes)], lifetime: &Lifetime) -> Result<()> {
     for pairs in pairs.chunks(PREFETCHED_MAX) {
         txn.view().prefetch(pairs.iter().map(|(key, _)| &key[..]));
-        pairs.iter().try_for_each(|(key, value)| txn.set_string(key, value, None))?;
+        pairs.iter().try_for_each(|(key, value)| lifetime.store(txn, key, value))?;
     }
     Ok(())
 }

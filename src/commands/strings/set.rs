@@ -4,16 +4,18 @@ use bytes::Bytes;
 use resp::{Reply, ReplyError};
 use storage::Txn;
 
+use super::compare::Comparison;
 use super::expiry::{Expiry, ExpiryOption, Origin, Unit};
 use crate::pika::{EQUAL, compare};
 use crate::{Args, Parse, Result, SESSIONS_LEVEL, Write};
 
-/// SET key value [NX | XX | VX expected | IFGT token | IFGE token] [GET]
-/// [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]
+/// SET key value [NX | XX | IFEQ value | IFNE value | IFDEQ digest | IFDNE digest | VX expected |
+/// IFGT token | IFGE token] [GET] [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]
 pub(super) struct Set {
     key: Bytes,
     value: Bytes,
     condition: Option<Condition>,
+    comparison: Option<Comparison>,
     returns_old: bool,
     lifetime: Lifetime,
 }
@@ -32,13 +34,60 @@ enum Condition {
 }
 
 /// How long the value lives.
-enum Lifetime {
+pub(super) enum Lifetime {
     /// Without limit.
     Forever,
     /// As long as the value it replaces.
     Kept,
     /// Until then.
     Until(Expiry),
+}
+
+impl Lifetime {
+    /// An expiry time that overflows is refused even if nothing would be stored.
+    pub fn check(&self, txn: &Txn<'_>) -> Result<(), ReplyError> {
+        match self {
+            Self::Until(expiry) => expiry.deadline(txn.clock()).map(drop),
+            _ => Ok(()),
+        }
+    }
+
+    pub fn store(&self, txn: &mut Txn<'_>, key: &[u8], value: &[u8]) -> Result<()> {
+        match self {
+            Self::Forever => Ok(txn.set_string(key, value, None)?),
+            Self::Kept => Ok(txn.set_string_keep_deadline(key, value)?),
+            Self::Until(expiry) => store_until(txn, key, value, expiry),
+        }
+    }
+}
+
+/// KEEPTTL or an expiry time among the options of SET and MSETEX.
+#[derive(Default)]
+pub(super) struct LifetimeOption {
+    keeps_expiry: bool,
+    expiry: Option<ExpiryOption>,
+}
+
+impl LifetimeOption {
+    /// Reads the option. Any other word is a syntax error.
+    pub fn read(&mut self, args: &mut Args<'_>) -> Result<(), ReplyError> {
+        if self.expiry.is_none() && args.keyword("KEEPTTL") {
+            self.keeps_expiry = true;
+        } else if !self.keeps_expiry {
+            self.expiry = Some(ExpiryOption::read(self.expiry.as_ref(), args)?);
+        } else {
+            return Err(ReplyError::Syntax);
+        }
+        Ok(())
+    }
+
+    pub fn finish(&self, command: &'static str) -> Result<Lifetime, ReplyError> {
+        Ok(match &self.expiry {
+            Some(expiry) => Lifetime::Until(expiry.positive(command)?),
+            None if self.keeps_expiry => Lifetime::Kept,
+            None => Lifetime::Forever,
+        })
+    }
 }
 
 impl Parse for Set {
@@ -54,6 +103,7 @@ impl Parse for Set {
             lifetime: lifetime
                 .map_err(|error| if is_fenced { ReplyError::Syntax } else { error })?,
             condition: options.condition,
+            comparison: options.comparison,
             returns_old: options.returns_old,
         })
     }
@@ -62,9 +112,9 @@ impl Parse for Set {
 #[derive(Default)]
 struct Options {
     condition: Option<Condition>,
+    comparison: Option<Comparison>,
     returns_old: bool,
-    keeps_deadline: bool,
-    expiry: Option<ExpiryOption>,
+    lifetime: LifetimeOption,
 }
 
 impl Options {
@@ -72,39 +122,35 @@ impl Options {
         while !args.is_empty() {
             self.read(args)?;
         }
-        self.lifetime(args.command().name)
+        self.lifetime.finish(args.command().name)
     }
 
     fn read(&mut self, args: &mut Args<'_>) -> Result<(), ReplyError> {
+        let is_unconditional = self.condition.is_none() && self.comparison.is_none();
+        // Redis accepts NX and XX after a comparison, but not before one.
         if matches!(self.condition, None | Some(Condition::Absent)) && args.keyword("NX") {
             self.condition = Some(Condition::Absent);
         } else if matches!(self.condition, None | Some(Condition::Present)) && args.keyword("XX") {
             self.condition = Some(Condition::Present);
-        } else if self.condition.is_none() && args.keyword_with_value("VX") {
+        } else if is_unconditional && args.keyword_with_value("VX") {
             self.condition = Some(Condition::Equal(args.bytes()?));
-        } else if self.condition.is_none()
-            && let Some(is_strict) = args.either("IFGT", "IFGE")
-        {
+        } else if is_unconditional && let Some(is_strict) = args.either("IFGT", "IFGE") {
             let token = args.number_or(ReplyError::Syntax).map_err(|_| ReplyError::Syntax)?;
             self.condition = Some(Condition::Fenced { token, is_strict });
         } else if args.keyword("GET") {
             self.returns_old = true;
-        } else if self.expiry.is_none() && args.keyword("KEEPTTL") {
-            self.keeps_deadline = true;
-        } else if !self.keeps_deadline {
-            self.expiry = Some(ExpiryOption::read(self.expiry.as_ref(), args)?);
+        } else if self.condition.is_none()
+            && args.has_new_options()
+            && let Some(comparison) = Comparison::read(args)
+        {
+            if self.comparison.as_ref().is_some_and(|it| it.operator != comparison.operator) {
+                return Err(ReplyError::Syntax);
+            }
+            self.comparison = Some(comparison);
         } else {
-            return Err(ReplyError::Syntax);
+            self.lifetime.read(args)?;
         }
         Ok(())
-    }
-
-    fn lifetime(&self, command: &'static str) -> Result<Lifetime, ReplyError> {
-        Ok(match &self.expiry {
-            Some(expiry) => Lifetime::Until(expiry.positive(command)?),
-            None if self.keeps_deadline => Lifetime::Kept,
-            None => Lifetime::Forever,
-        })
     }
 }
 
@@ -114,10 +160,7 @@ impl Write for Set {
         {
             return Err(ReplyError::Syntax.into());
         }
-        // A time beyond all clocks is refused even if nothing would be stored.
-        if let Lifetime::Until(expiry) = &self.lifetime {
-            expiry.deadline(txn.clock())?;
-        }
+        self.lifetime.check(txn)?;
         let old = if self.returns_old { txn.string(&self.key)? } else { None };
         let (allowed, reply) = self.check_condition(txn)?;
         if allowed {
@@ -143,15 +186,15 @@ impl Set {
                 if *is_strict { *token > fence } else { *token >= fence }
             }
         };
+        let allowed = match &self.comparison {
+            Some(comparison) if allowed => comparison.holds(&txn.view(), &self.key)?,
+            _ => allowed,
+        };
         Ok((allowed, if allowed { Reply::OK } else { Reply::Null }))
     }
 
     fn store(&self, txn: &mut Txn<'_>) -> Result<()> {
-        match &self.lifetime {
-            Lifetime::Forever => txn.set_string(&self.key, &self.value, None)?,
-            Lifetime::Kept => txn.set_string_keep_deadline(&self.key, &self.value)?,
-            Lifetime::Until(expiry) => store_until(txn, &self.key, &self.value, expiry)?,
-        }
+        self.lifetime.store(txn, &self.key, &self.value)?;
         if let Some(Condition::Fenced { token, .. }) = self.condition {
             txn.set_fence(&self.key, token)?;
         }

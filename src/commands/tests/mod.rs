@@ -13,6 +13,7 @@ mod json;
 mod json_large;
 mod keyspace;
 mod lists;
+mod new_options;
 mod pieces;
 mod pika;
 mod redis_version;

@@ -8,8 +8,9 @@ use resp::{Request, number};
 use super::shown;
 use talus_commands::{Args, rdb};
 
-/// Returns the requests that have the effect of `request`, and adds what has no equivalent to `unsupported`.
-pub fn translate(mut request: Request, unsupported: &mut Vec<String>) -> Vec<Request> {
+/// Returns the requests that have the effect of `request` at a feature level. What has no equivalent is added to
+/// `unsupported`.
+pub fn translate(mut request: Request, level: u32, unsupported: &mut Vec<String>) -> Vec<Request> {
     let mut requests = match &request[0].to_ascii_lowercase()[..] {
         // The state of idempotent producers, which snapshots lose as well.
         b"xcfgset" | b"xidmprecord" => Vec::new(),
@@ -18,6 +19,7 @@ pub fn translate(mut request: Request, unsupported: &mut Vec<String>) -> Vec<Req
         b"msetex" => as_sets(&request).unwrap_or_else(|| vec![request]),
         name => {
             match name {
+                b"delex" if request.len() == 2 => request[0] = "DEL".into(),
                 b"set" => remove_comparison(&mut request),
                 b"hsetex" => move_fields_last(&mut request, 2),
                 b"hexpire" | b"hpexpire" | b"hexpireat" | b"hpexpireat" | b"hgetex" => {
@@ -31,12 +33,16 @@ pub fn translate(mut request: Request, unsupported: &mut Vec<String>) -> Vec<Req
             vec![request]
         }
     };
-    unsupported.extend(requests.extract_if(.., |it| !is_supported(it)).map(|it| shown(&it)));
+    unsupported.extend(requests.extract_if(.., |it| !is_supported(it, level)).map(|it| shown(&it)));
     requests
 }
 
-fn is_supported(request: &[Bytes]) -> bool {
-    talus_commands::resolve(request).is_ok_and(|command| Args::new(command, request).are_valid())
+fn is_supported(request: &[Bytes], level: u32) -> bool {
+    talus_commands::resolve(request).is_ok_and(|command| {
+        let mut args = Args::new(command, request);
+        args.set_level(level);
+        command.since_level <= level && args.are_valid()
+    })
 }
 
 fn is_among(word: &Bytes, options: &[&str]) -> bool {
@@ -108,9 +114,11 @@ fn move_fields_last(request: &mut [Bytes], width: usize) {
 
 /// Removes the comparison with the old value, which has already held at the source.
 fn remove_comparison(set: &mut Request) {
-    let compares = |at: &usize| is_among(&set[*at], &["ifeq", "ifne", "ifdeq", "ifdne"]);
-    if let Some(at) = (3..set.len() - 1).find(compares) {
-        set.drain(at..at + 2);
+    let mut options = set.split_off(set.len().min(3)).into_iter();
+    while let Some(option) = options.next() {
+        if !is_among(&option, &["ifeq", "ifne", "ifdeq", "ifdne"]) || options.next().is_none() {
+            set.push(option);
+        }
     }
 }
 
@@ -119,7 +127,12 @@ fn as_sets(msetex: &[Bytes]) -> Option<Vec<Request>> {
     let words = count(msetex.get(1)?)?.checked_mul(2)?;
     let (pairs, options) = msetex[2..].split_at_checked(words)?;
     let options = Vec::from_iter(options.iter().filter(|it| !is_among(it, &["nx", "xx"])).cloned());
-    let set = |pair: &[Bytes]| [&["SET".into()], pair, &options].concat();
+    // Of a repeated expiry option, Redis uses the last and makes only that one absolute.
+    let mut options = &options[..];
+    while options.len() >= 4 && is_among(&options[0], &["ex", "px", "exat", "pxat"]) {
+        options = &options[2..];
+    }
+    let set = |pair: &[Bytes]| [&["SET".into()], pair, options].concat();
     // KEEPTTL or an expiry time is repeated for every key.
     (options.len() <= 2).then(|| pairs.chunks(2).map(set).collect())
 }
@@ -132,7 +145,7 @@ mod tests {
         line.split(' ').map(Bytes::from).collect()
     }
 
-    /// Each row is a command, its translation and what is reported.
+    /// Each row is a command, its translation at feature level 4 and what is reported.
     const CASES: &[[&str; 3]] = &[
         ["XADD s KEEPREF MAXLEN = 1 LIMIT 3 1-0 a 1", "XADD s MAXLEN = 1 1-0 a 1", ""],
         ["XADD s NOMKSTREAM IDMP p i 1-0 KEEPREF *", "XADD s NOMKSTREAM 1-0 KEEPREF *", ""],
@@ -148,6 +161,9 @@ mod tests {
         ["HSETEX h FIELDS 1 a 1 PXAT 9 FNX", "HSETEX h PXAT 9 FNX FIELDS 1 a 1", ""],
         ["HPEXPIREAT h 9 FIELDS 1 a SOON", "", "HPEXPIREAT h"],
         ["MSETEX 1 a 1 NX PXAT 9", "SET a 1 PXAT 9", ""],
+        ["MSETEX 1 a 1 EX 5 PXAT 9", "SET a 1 PXAT 9", ""],
+        ["SET ifeq ifeq IFEQ x IFEQ ifne KEEPTTL", "SET ifeq ifeq KEEPTTL", ""],
+        ["DELEX a", "DEL a", ""],
         ["MOVE a 40", "MOVE a 40", ""],
         ["BITOP DIFF d a b", "", "BITOP DIFF"],
         ["ZUNIONSTORE d 1 z AGGREGATE COUNT", "", "ZUNIONSTORE d"],
@@ -159,8 +175,19 @@ mod tests {
         for [line, expected, reported] in CASES {
             let mut unsupported = Vec::new();
             let expected = Vec::from_iter((!expected.is_empty()).then(|| words(expected)));
-            assert_eq!(translate(words(line), &mut unsupported), expected, "{line}");
+            assert_eq!(translate(words(line), 4, &mut unsupported), expected, "{line}");
             assert_eq!(unsupported.concat(), *reported, "{line}");
+        }
+    }
+
+    #[test]
+    fn newer_operations_pass_through_at_level_5() {
+        for line in [
+            "BITOP DIFF d a b",
+            "ZUNIONSTORE d 1 z AGGREGATE COUNT",
+            "GEOSEARCHSTORE d g BYPOLYGON 3 0 0 0 1 1 1",
+        ] {
+            assert_eq!(translate(words(line), 5, &mut Vec::new()), [words(line)]);
         }
     }
 
@@ -168,8 +195,8 @@ mod tests {
     fn incomplete_commands_never_yield_invalid_requests() {
         for request in CASES.iter().map(|[line, ..]| words(line)) {
             for end in 1..request.len() {
-                let requests = translate(request[..end].to_vec(), &mut Vec::new());
-                assert!(requests.iter().all(|it| is_supported(it)), "{request:?}");
+                let requests = translate(request[..end].to_vec(), 4, &mut Vec::new());
+                assert!(requests.iter().all(|it| is_supported(it, 4)), "{request:?}");
             }
         }
     }

@@ -24,7 +24,7 @@ use talus_base::clock::now;
 use talus_base::config::Consistency;
 use talus_commands::acl::{Caller, Context, Credentials, Denial, User, Users};
 use talus_commands::verbs::{AdminVerb, Subscription};
-use talus_commands::{Args, Command, Handler, Wait, restrictions};
+use talus_commands::{Args, COMPATIBILITY_LEVEL, Command, Handler, Wait, restrictions};
 
 pub use door::Door;
 use numbering::Numbering;
@@ -282,7 +282,8 @@ impl Session {
         if may_grow && gate.lacks_room() && !queued && !command.is_script() {
             return Err(restrictions::disk_full());
         }
-        if command.since_level > self.level {
+        // The options of older commands also depend on the level.
+        if self.level < command.since_level.max(COMPATIBILITY_LEVEL) {
             self.level = gate.level();
         }
         command.check_level(self.level)
@@ -341,7 +342,7 @@ impl Session {
             Handler::Write { .. } if args.rounding_steps() > CHECK_STEPS_MAX => {
                 return self.write(command, request);
             }
-            Handler::Write { check, .. } => match check(args) {
+            Handler::Write { .. } => match args.check_write(self.level) {
                 Ok(()) => return self.write(command, request),
                 Err(error) => Err(error),
             },
