@@ -20,7 +20,9 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use talus_commands::acl::{AclVerb, Renames};
-use talus_commands::verbs::{AdminVerb, ClusterVerb, Question, SentinelVerb, SessionVerb};
+use talus_commands::verbs::{
+    AdminVerb, ClusterVerb, HotKeysVerb, LogVerb, Question, SentinelVerb, SessionVerb,
+};
 use talus_commands::{Args, Command, Handler};
 use utoipa::ToSchema;
 
@@ -190,8 +192,10 @@ fn effect_on_node(verb: &AdminVerb) -> Effect {
         | Verb::Acl(Acl::Log(_) | Acl::Users | Acl::WhoAmI)
         | Verb::ClientList { .. }
         | Verb::Cluster(_)
+        | Verb::CommandLog(_, LogVerb::Get(_) | LogVerb::Len)
         | Verb::ConfigGet(_)
         | Verb::FunctionStats
+        | Verb::HotKeys(HotKeysVerb::Get)
         | Verb::Info { .. }
         | Verb::LastSave
         | Verb::LatencyDoctor

@@ -32,22 +32,29 @@ impl Command {
 /// The events of a change, in Redis's order.
 pub fn events(change: &Change) -> impl Iterator<Item = Event> {
     let (own, kind) = (change.event, change.after.or(change.before));
+    let expire = if own == "set" && change.has_new_deadline { "expire" } else { "" };
     let names = match (change.before, change.after) {
-        (before, Some(_)) => [
-            if before.is_none() { "new" } else { "" },
-            own,
-            if own == "set" && change.has_new_deadline { "expire" } else { "" },
-        ],
+        (None, Some(_)) => ["new", own, expire, ""],
+        (Some(before), Some(after)) => {
+            let retyped = if before == after { "" } else { "type_changed" };
+            match own {
+                "rename_to" | "copy_to" | "restore" => [own, "overwritten", retyped, ""],
+                _ if own == "set" || own.ends_with("store") => {
+                    ["overwritten", retyped, own, expire]
+                }
+                _ => [own, expire, "", ""],
+            }
+        }
         _ if matches!(
             own,
             "del" | "json.del" | "evicted" | EXPIRED | "rename_from" | "move_from"
         ) =>
         {
-            [own, "", ""]
+            [own, "", "", ""]
         }
         // There was nothing to put in its place, or that has expired already.
-        _ if matches!(own, "set" | "expire") || own.ends_with("store") => ["del", "", ""],
-        _ => [own, "del", ""],
+        _ if matches!(own, "set" | "expire") || own.ends_with("store") => ["del", "", "", ""],
+        _ => [own, "del", "", ""],
     };
     let names = names.into_iter().filter(|name| !name.is_empty());
     names.filter_map(move |name| Some(Event { name, class: class(name, kind?) }))
@@ -56,6 +63,8 @@ pub fn events(change: &Change) -> impl Iterator<Item = Event> {
 fn class(event: &str, kind: Kind) -> char {
     match (event, kind) {
         ("new", _) => 'n',
+        ("overwritten", _) => 'o',
+        ("type_changed", _) => 'c',
         (EXPIRED, _) => 'x',
         ("evicted", _) => 'e',
         ("del" | "expire" | "persist" | "restore" | "copy_to", _) => 'g',
@@ -66,6 +75,6 @@ fn class(event: &str, kind: Kind) -> char {
         (_, Kind::SortedSet) => 'z',
         (_, Kind::Hash) => 'h',
         (_, Kind::Stream) => 't',
-        (_, Kind::Json | Kind::Bloom | Kind::CountMin) => 'd',
+        (_, Kind::Json | Kind::Bloom | Kind::CountMin | Kind::Cuckoo | Kind::TopK | Kind::TDigest) => 'd',
     }
 }

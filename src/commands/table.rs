@@ -11,7 +11,7 @@ use resp::ReplyError;
 
 use super::{Command, FEATURE_LEVEL};
 use super::{bitmaps, cluster, connection, geo, hashes, hyperloglog, introspection, keys};
-use super::{bloom, count_min, json, pika};
+use super::{bloom, count_min, cuckoo, json, pika, t_digest, top_k};
 use super::{lists, pubsub, scripting, server, sets, sorted_sets, streams, strings, transactions};
 
 /// Every family's rows, in the order `COMMAND` prints them.
@@ -25,7 +25,7 @@ static FAMILIES: [&[&[Command]]; 19] = [
     &[geo::TABLE],
     &[hyperloglog::TABLE],
     &[streams::TABLE],
-    &[json::TABLE, bloom::TABLE, count_min::TABLE],
+    &[json::TABLE, bloom::TABLE, count_min::TABLE, cuckoo::TABLE, top_k::TABLE, t_digest::TABLE],
     &[keys::TABLE],
     &[pubsub::TABLE],
     &[transactions::TABLE],
@@ -201,7 +201,7 @@ pub fn keys_of(request: &[Bytes]) -> impl Iterator<Item = &Bytes> {
 /// # Errors
 /// There is none.
 pub fn find(request: &[Bytes]) -> Result<&'static Command, ReplyError> {
-    let advice = || pika::replacement(request.first()?);
+    let advice = || super::unsupported::explain(request).or(pika::replacement(request.first()?));
     let command = find_at(u32::MAX, request).map_err(|unknown| advice().unwrap_or(unknown))?;
     if command.is_internal() { Err(ReplyError::unknown_command(request)) } else { Ok(command) }
 }

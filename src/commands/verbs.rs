@@ -9,7 +9,13 @@ use resp::Reply;
 
 use super::acl::AclVerb;
 pub use super::cluster::sentinel::{Question, SentinelVerb};
+#[doc(hidden)]
+pub use super::connection::filters::{ClientFilter, ClientProperty};
 pub use super::connection::tracking::{TrackingOptions, TrackingVerb};
+#[doc(hidden)]
+pub use super::server::commandlog::{LogKind, LogVerb};
+#[doc(hidden)]
+pub use super::server::hotkeys::{HotKeysOptions, HotKeysVerb};
 
 /// A request that concerns the connection it came from.
 #[derive(Debug, Clone, PartialEq)]
@@ -70,6 +76,8 @@ pub enum SessionVerb {
     ClientNoTouch(bool),
     /// Whether its requests are forwarded regardless of `server.routing`.
     ClientRouting(bool),
+    /// Whether `CLIENT CAPA` names the `redirect` capability.
+    ClientCapa(bool),
     /// This connection described as in the list.
     ClientInfo,
     /// Choose the read level, by its words; without any, tell it.
@@ -175,6 +183,8 @@ pub enum AdminVerb {
         kind: Option<ClientType>,
         /// Only these; empty means all.
         ids: Vec<u64>,
+        /// The other filters, which are those of `CLIENT KILL`.
+        filters: Box<KillFilters>,
     },
     /// Close connections.
     ClientKill(ClientKill),
@@ -252,6 +262,10 @@ pub enum AdminVerb {
     SlowlogLen,
     /// Forget the slow requests.
     SlowlogReset,
+    /// `COMMANDLOG`.
+    CommandLog(LogKind, LogVerb),
+    /// `HOTKEYS`.
+    HotKeys(HotKeysVerb),
     /// Latency spikes, the last of each event.
     LatencyLatest,
     /// Latency spikes of one event.
@@ -398,6 +412,8 @@ pub struct KillFilters {
     pub user: Option<String>,
     /// Connections that are at least this many seconds old.
     pub max_age_s: Option<u64>,
+    /// The filters that Valkey adds.
+    pub extended: Vec<ClientFilter>,
     /// The caller too; by default it is spared.
     pub me_too: bool,
 }

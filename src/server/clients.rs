@@ -1,5 +1,6 @@
 //! The connections of a node, as CLIENT LIST shows them and CLIENT KILL ends them.
 
+mod filters;
 mod login;
 mod mailbox;
 mod position;
@@ -75,6 +76,8 @@ struct Names {
     name: String,
     library: String,
     library_version: String,
+    /// The letters of its capabilities.
+    capabilities: &'static str,
 }
 
 const NO_COMMAND: usize = usize::MAX;
@@ -146,6 +149,11 @@ impl Client {
     /// Takes note of what it does.
     pub fn note_command(&self, command: &Command, db: u32) {
         self.last_command.store(command.id, Ordering::Relaxed);
+        self.db.store(db, Ordering::Relaxed);
+    }
+
+    /// Publishes the result of a SELECT, once no earlier request is pending.
+    pub(crate) fn note_db(&self, db: u32) {
         self.db.store(db, Ordering::Relaxed);
     }
 
@@ -248,6 +256,16 @@ impl Client {
         self.since.elapsed()
     }
 
+    /// The time since its last request.
+    fn idle(&self) -> Duration {
+        self.age().saturating_sub(Duration::from_millis(self.last_used_ms.load(Ordering::Relaxed)))
+    }
+
+    /// CLIENT CAPA redirect.
+    pub(crate) fn declare_redirect(&self) {
+        self.names.lock().capabilities = "r";
+    }
+
     /// Names it.
     ///
     /// # Errors
@@ -297,8 +315,6 @@ impl Client {
     pub fn describe(&self) -> String {
         let names = self.names.lock();
         let user = String::from_utf8_lossy(&self.login.user().name).into_owned();
-        let age_ms = self.since.elapsed().as_millis() as u64;
-        let idle_ms = age_ms.saturating_sub(self.last_used_ms.load(Ordering::Relaxed));
         let queued = i64::from(self.queued.load(Ordering::Relaxed)) - 1;
         let [channels, patterns, shard_channels] = self.subscriptions();
         let (pushes, pushed) = self.mailbox.held();
@@ -321,8 +337,8 @@ impl Client {
             self.local_address,
             self.descriptor,
             names.name,
-            age_ms / 1000,
-            idle_ms / 1000,
+            self.age().as_secs(),
+            self.idle().as_secs(),
             self.flags(),
             self.db.load(Ordering::Relaxed),
             output + pushed,

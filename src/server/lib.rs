@@ -124,6 +124,10 @@ pub struct Server {
     pub observers: Arc<Observers>,
     /// Requests that took long.
     pub slowlog: SlowLog,
+    /// Large requests and replies.
+    size_logs: node_commands::SizeLogs,
+    /// HOTKEYS.
+    key_profiler: node_commands::KeyProfiler,
     /// Memory at the start and at its peak.
     pub memory: MemoryMarks,
     /// SAVE, BGSAVE, LASTSAVE.
@@ -158,6 +162,8 @@ impl Server {
         Self {
             long: LongWork::new(Arc::clone(&budget)),
             pushes: Pushes::new(config.clone(), Arc::clone(&budget), Arc::clone(&telemetry)),
+            size_logs: node_commands::SizeLogs::new(&config),
+            key_profiler: node_commands::KeyProfiler::default(),
             pubsub: PubSub::default(),
             scripts: RunningScripts::default(),
             budget,

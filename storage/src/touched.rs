@@ -4,6 +4,8 @@
 //! * Every change of a key is here, in the order in which it was made; what was taken back is not.
 //! * What one event does to a key in several steps is one change, from its first state to its last.
 
+mod fields;
+
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -37,6 +39,8 @@ pub struct Touched {
     /// What they have called.
     pub calls: Calls,
     pub(crate) effects: Effects,
+    /// Present while fields are recorded.
+    fields: Option<Box<fields::Fields>>,
 }
 
 /// A message for subscribers, which is sent only if its transaction is committed.
@@ -170,6 +174,7 @@ impl Touched {
     /// Forgets what came after a mark.
     pub(crate) fn undo_to(&mut self, mark: Mark) {
         self.changes.truncate(mark.changes);
+        self.trim_fields();
         self.keys.truncate(mark.keys);
         self.emptied.truncate(mark.emptied);
         self.messages.truncate(mark.messages);

@@ -298,6 +298,7 @@ impl<'s> Txn<'s> {
         self.steps.retain(crate::retained::EVENT_BYTES + key.len() as u64);
         self.as_event(event, |txn| {
             txn.state.touched.note(txn.db, key, header.as_ref(), header.as_ref());
+            txn.state.touched.inherit_fields();
         });
         Ok(())
     }

@@ -24,6 +24,7 @@ pub const CONSTANTS: &[(&str, &str)] = &[
     ("no-appendfsync-on-rewrite", "no"),
     ("replica-read-only", "yes"),
     ("replica-serve-stale-data", "no"),
+    ("sanitize-dump-payload", "yes"),
     ("slave-read-only", "yes"),
     ("slave-serve-stale-data", "no"),
     ("stop-writes-on-bgsave-error", "yes"),

@@ -419,6 +419,14 @@ settings! {
         slower_than_us: i64 = "10000" .redis("slowlog-log-slower-than").live();
         /// Maximum number of SLOWLOG entries.
         slow_entries_max: u32 = "128" .redis("slowlog-max-len").within(0, 100_000).live();
+        /// Size in bytes from which a request is recorded in COMMANDLOG; -1 disables recording.
+        request_larger_than: i64 = "1048576" .redis("commandlog-request-larger-than").live();
+        /// Maximum number of large requests in COMMANDLOG.
+        large_requests_max: u32 = "128" .redis("commandlog-large-request-max-len").within(0, 100_000).live();
+        /// Size in bytes from which a reply is recorded in COMMANDLOG; -1 disables recording.
+        reply_larger_than: i64 = "1048576" .redis("commandlog-reply-larger-than").live();
+        /// Maximum number of large replies in COMMANDLOG.
+        large_replies_max: u32 = "128" .redis("commandlog-large-reply-max-len").within(0, 100_000).live();
         /// Maximum number of denied requests and logins in ACL LOG.
         denials_max: u32 = "128" .redis("acllog-max-len").within(0, 10_000).live();
         /// Minimum duration of a request or write stage that LATENCY records; 0 disables recording.

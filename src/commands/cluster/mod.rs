@@ -1,5 +1,6 @@
 //! What clients of Redis Cluster ask and say.
 
+mod scan;
 pub(super) mod sentinel;
 
 use bytes::Bytes;
@@ -10,7 +11,7 @@ use super::errors::refuse;
 use super::hints::{Category, Group};
 use super::introspection::Help;
 use super::verbs::{AdminVerb, ClusterVerb, SessionVerb, SlotChoice};
-use super::{Args, Arity, Result};
+use super::{Args, Arity, COMPATIBILITY_LEVEL, Result, key_specs};
 
 const CHANGES: &[&str] = &["nondeterministic_output"];
 const N_NODES: &str = "O(N) where N is the number of nodes";
@@ -140,6 +141,16 @@ pub(super) static TABLE: &[Command] = &Command::family(
             "Reports the cluster topology and slot ownership.",
             "",
         ),
+        Command::read::<scan::ClusterScan>("clusterscan", at_least(2), key_specs::NO_KEYS)
+            .category(Category::Keyspace)
+            .since_level(COMPATIBILITY_LEVEL)
+            .tips(&["nondeterministic_output", "request_policy:special", "response_policy:special"])
+            .docs(
+                "9.1.0",
+                "O(1) for every call, O(N) for a whole iteration",
+                "Scans the keys of all shards with one cursor.",
+                scan::SYNTAX,
+            ),
         Command::session("readonly", exactly(1), |_| Ok(SessionVerb::ReadOnly))
             .any_time()
             .fast()
@@ -181,6 +192,12 @@ fn failover(args: &mut Args<'_>) -> Result<AdminVerb, ReplyError> {
 fn slot(args: &mut Args<'_>, otherwise: &'static str) -> Result<u16, ReplyError> {
     let slot = u16::try_from(args.integer()?).ok().filter(|&slot| slot < SLOTS);
     slot.ok_or_else(|| refuse(otherwise))
+}
+
+/// A slot number, with one error for every invalid argument.
+pub(crate) fn any_slot(args: &mut Args<'_>) -> Result<u16, ReplyError> {
+    const INVALID: &str = "ERR Invalid or out of range slot";
+    slot(args, INVALID).map_err(|_| refuse(INVALID))
 }
 
 /// CLUSTER GETKEYSINSLOT slot count

@@ -3,22 +3,16 @@
 use resp::{ReplyError, number};
 
 use super::consistency;
+use super::filters::{KILL_SYNTAX, LIST_SYNTAX, kill, list};
 use super::hello::{client_name, is_printable};
 use super::tracking::{self, TrackingVerb};
 use crate::command::{Command, at_least, exactly};
 use crate::errors::refuse;
 use crate::hints::Group;
 use crate::introspection::Help;
-use crate::verbs::{
-    AdminVerb, ClientFact, ClientKill, ClientType, KillFilters, PositionVerb, ReplyMode,
-    SessionVerb,
-};
+use crate::verbs::{AdminVerb, ClientFact, PositionVerb, ReplyMode, SessionVerb};
 use crate::{Args, COMPATIBILITY_LEVEL, Result, SESSIONS_LEVEL};
 
-const LIST_SYNTAX: &str = "[TYPE {NORMAL | MASTER | REPLICA | PUBSUB}] [ID {client-id:integer}...]";
-const KILL_SYNTAX: &str = "{ip:port | {ID client-id:integer | \
-     TYPE {NORMAL | MASTER | SLAVE | REPLICA | PUBSUB} | USER username | ADDR address | \
-     LADDR address | SKIPME {YES | NO} | MAXAGE maxage:integer}...}";
 /// The version of Talus, for what Redis does not have.
 const SINCE_TALUS: &str = "0.1.0";
 const N_CLIENTS: &str = "O(N) where N is the number of connections";
@@ -31,6 +25,12 @@ pub(super) static TABLE: &[Command] = &Command::family(
             "O(1)",
             "Sets whether the next request's keys are tracked.",
             "{YES | NO}",
+        ),
+        own("client|capa", at_least(3), capa).allow_busy().since_level(COMPATIBILITY_LEVEL).docs(
+            "8.0.0",
+            "O(1)",
+            "Declares the client's capabilities.",
+            "capability...",
         ),
         own("client|consistency", at_least(2), consistency::consistency)
             .since_level(SESSIONS_LEVEL)
@@ -250,71 +250,9 @@ fn set_info(args: &mut Args<'_>) -> Result<SessionVerb, ReplyError> {
     Ok(SessionVerb::ClientSetInfo { fact, value })
 }
 
-/// CLIENT LIST [TYPE type] [ID id ...]
-fn list(args: &mut Args<'_>) -> Result<AdminVerb, ReplyError> {
-    let (mut kind, mut ids) = (None, Vec::new());
-    if args.len() == 2 && args.keyword("TYPE") {
-        kind = Some(client_type(args)?);
-    } else if args.keyword_with_value("ID") {
-        while !args.is_empty() {
-            ids.push(args.number_or(ReplyError::InvalidClientId)?);
-        }
-    } else if !args.is_empty() {
-        return Err(ReplyError::Syntax);
-    }
-    Ok(AdminVerb::ClientList { kind, ids })
-}
-
-fn client_type(args: &mut Args<'_>) -> Result<ClientType, ReplyError> {
-    let types = [
-        ("NORMAL", ClientType::Normal),
-        ("MASTER", ClientType::Master),
-        ("SLAVE", ClientType::Replica),
-        ("REPLICA", ClientType::Replica),
-        ("PUBSUB", ClientType::PubSub),
-    ];
-    let found = types.into_iter().find(|(word, _)| args.keyword(word));
-    match found {
-        Some((_, kind)) => Ok(kind),
-        None => Err(ReplyError::UnknownClientType(args.text()?)),
-    }
-}
-
-/// CLIENT KILL ip:port, or any number of filters.
-fn kill(args: &mut Args<'_>) -> Result<AdminVerb, ReplyError> {
-    if args.len() == 1 {
-        return Ok(AdminVerb::ClientKill(ClientKill::Address(args.text()?)));
-    }
-    let mut filters = KillFilters::default();
-    while !args.is_empty() {
-        kill_filter(args, &mut filters)?;
-    }
-    Ok(AdminVerb::ClientKill(ClientKill::Filters(filters)))
-}
-
-fn kill_filter(args: &mut Args<'_>, filters: &mut KillFilters) -> Result<(), ReplyError> {
-    if args.keyword_with_value("ID") {
-        let id = args.number_or(ReplyError::ClientId)?;
-        filters.id = Some(Some(id).filter(|&id| id > 0).ok_or(ReplyError::ClientId)?);
-    } else if args.keyword_with_value("TYPE") {
-        filters.kind = Some(client_type(args)?);
-    } else if args.keyword_with_value("ADDR") {
-        filters.address = Some(args.text()?);
-    } else if args.keyword_with_value("LADDR") {
-        filters.local_address = Some(args.text()?);
-    } else if args.keyword_with_value("USER") {
-        filters.user = Some(args.text()?);
-    } else if args.keyword_with_value("MAXAGE") {
-        let age =
-            args.integer().map_err(|_| refuse("ERR maxage is not an integer or out of range"))?;
-        let age = u64::try_from(age).ok().filter(|age| *age > 0);
-        filters.max_age_s = Some(age.ok_or_else(|| refuse("ERR maxage should be greater than 0"))?);
-    } else if args.keyword_with_value("SKIPME") {
-        filters.me_too = !args.either("YES", "NO").ok_or(ReplyError::Syntax)?;
-    } else {
-        return Err(ReplyError::Syntax);
-    }
-    Ok(())
+/// CLIENT CAPA capability [capability ...]. Unknown capabilities are ignored.
+fn capa(args: &mut Args<'_>) -> Result<SessionVerb, ReplyError> {
+    Ok(SessionVerb::ClientCapa(args.rest().iter().any(|it| it.eq_ignore_ascii_case(b"redirect"))))
 }
 
 /// CLIENT PAUSE timeout [WRITE | ALL]

@@ -9,6 +9,7 @@ use super::{Args, Result};
 
 mod client;
 mod consistency;
+pub(super) mod filters;
 mod hello;
 pub(super) mod tracking;
 

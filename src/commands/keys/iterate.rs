@@ -62,10 +62,10 @@ impl Keys {
 
 /// SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]
 pub(crate) struct Scan {
-    cursor: u64,
-    pattern: Option<Bytes>,
+    pub cursor: u64,
+    pub pattern: Option<Bytes>,
     count: usize,
-    kind: Option<Bytes>,
+    pub kind: Option<Bytes>,
 }
 
 /// How many keys or elements a call looks at unless told otherwise.
@@ -74,18 +74,9 @@ pub(crate) const SCAN_COUNT: usize = 10;
 impl Parse for Scan {
     fn parse(args: &mut Args<'_>) -> Result<Self, ReplyError> {
         let cursor = cursor(args.next()?).ok_or(ReplyError::InvalidCursor)?;
-        let mut scan = Self { cursor, pattern: None, count: SCAN_COUNT, kind: None };
+        let mut scan = Self::new(cursor);
         while !args.is_empty() {
-            if args.keyword_with_value("MATCH") {
-                scan.pattern = Some(args.bytes()?);
-            } else if args.keyword_with_value("COUNT") {
-                let count = usize::try_from(args.integer()?).ok().filter(|&count| count > 0);
-                scan.count = count.ok_or(ReplyError::Syntax)?;
-            } else if args.keyword_with_value("TYPE") {
-                scan.kind = Some(args.bytes()?);
-            } else {
-                return Err(ReplyError::Syntax);
-            }
+            scan.parse_option(args)?;
         }
         Ok(scan)
     }
@@ -98,15 +89,41 @@ impl Read for Scan {
 }
 
 impl Scan {
+    /// A scan without options.
+    pub fn new(cursor: u64) -> Self {
+        Self { cursor, pattern: None, count: SCAN_COUNT, kind: None }
+    }
+
+    /// Reads MATCH, COUNT or TYPE.
+    pub fn parse_option(&mut self, args: &mut Args<'_>) -> Result<(), ReplyError> {
+        if args.keyword_with_value("MATCH") {
+            self.pattern = Some(args.bytes()?);
+        } else if args.keyword_with_value("COUNT") {
+            let count = usize::try_from(args.integer()?).ok().filter(|&count| count > 0);
+            self.count = count.ok_or(ReplyError::Syntax)?;
+        } else if args.keyword_with_value("TYPE") {
+            self.kind = Some(args.bytes()?);
+        } else {
+            return Err(ReplyError::Syntax);
+        }
+        Ok(())
+    }
+
     /// The answer, as if there were only these slots.
     pub fn read_in(&self, slots: Range<u16>, view: &View<'_>) -> Result<Reply> {
+        let (next, keys) = self.page(slots, view)?;
+        Ok(Reply::Array(vec![Reply::bulk(next.to_string()), Reply::Array(keys)]))
+    }
+
+    /// The next cursor and the keys.
+    pub fn page(&self, slots: Range<u16>, view: &View<'_>) -> Result<(u64, Vec<Reply>)> {
         let mut keys = Vec::new();
         let next = view.scan_in(slots, self.cursor, self.count, |key, header| {
             if self.takes(view.steps(), key, header) {
                 keys.push(held(view.steps(), key));
             }
         })?;
-        Ok(Reply::Array(vec![Reply::bulk(next.to_string()), Reply::Array(keys)]))
+        Ok((next, keys))
     }
 
     fn takes(&self, steps: &Steps, key: &[u8], header: &Header) -> bool {

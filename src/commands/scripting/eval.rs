@@ -78,7 +78,7 @@ impl Write for Eval {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
         let (script, is_kept) = self.find(&txn.view())?;
         if !is_kept {
-            script.keep_evaluated(txn)?;
+            script.keep_evaluated(txn, &self.script)?;
         }
         let of_entry = txn.restrictions;
         txn.restrictions = script.access.admit(of_entry)?;

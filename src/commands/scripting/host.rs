@@ -189,9 +189,13 @@ impl<'a, 's> ScriptHost<'a, 's> {
     /// `redis.acl_check_cmd`
     fn is_permitted(&self, request: &[Bytes]) -> Result<Reply> {
         let request = &*self.restore_name(request).unwrap_or_default();
-        let command = table::resolve_at(self.level, request).ok().filter(|it| !it.is_internal());
-        let command =
-            command.ok_or_else(|| refuse("ERR Invalid command passed to redis.acl_check_cmd()"))?;
+        let command = match table::resolve_at(self.level, request) {
+            Ok(command) if !command.is_internal() => command,
+            Err(ReplyError::Arity(_)) if self.level >= COMPATIBILITY_LEVEL => {
+                return Err(refuse("ERR Wrong number of args for redis.acl_check_cmd()").into());
+            }
+            _ => return Err(refuse("ERR Invalid command passed to redis.acl_check_cmd()").into()),
+        };
         let Some(caller) = &self.caller else { return Ok(Reply::Bool(true)) };
         Ok(Reply::Bool(caller.lacks_in(self.db, command, request, self.data.steps())?.is_none()))
     }

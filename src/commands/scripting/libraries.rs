@@ -151,7 +151,7 @@ impl NewLibrary {
                 refuse(format!("OOM libraries may take {max} bytes; see FUNCTION DELETE")).into()
             );
         }
-        let only_reads = only_reads(&source);
+        let only_reads = only_reads(&source, txn.level());
         for Function { name, flags, .. } in &library.functions {
             if txn.get_system(&function_row(name))?.is_some() {
                 return Err(

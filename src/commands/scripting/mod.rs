@@ -33,6 +33,7 @@ pub use libraries::ROWS as LIBRARY_ROWS;
 pub(super) use libraries::sources as library_sources;
 pub use routing::{LogNeed, changes_no_data, is_query, log_need};
 pub use rows::Usage;
+pub(crate) use script::no_source;
 
 const KEEP: &str = "talus.keepscript";
 const ALL_NODES: &[&str] = &["request_policy:all_nodes", "response_policy:all_succeeded"];
@@ -145,6 +146,12 @@ static SCRIPT: &[Command] = &Command::family(
             "Caches a script and returns its SHA-1 digest.",
             "script",
         ),
+        Command::read::<script::Show>("script|show", exactly(3), NO_KEYS)
+            .no_script()
+            .no_data()
+            .stale()
+            .since_level(super::COMPATIBILITY_LEVEL)
+            .docs("8.0.0", "O(1)", "Returns the source of a cached script.", "sha1"),
     ],
 );
 

@@ -10,7 +10,7 @@ use super::eval::{By, Form};
 use super::scripts::{self, Script};
 use super::source::Access;
 use super::{KEEP, libraries, rows};
-use crate::{Command, Result};
+use crate::{Command, FEATURE_LEVEL, Result};
 
 /// Other clients wait while a call is routed. With a longer source or name it goes through the log.
 const SCRIPT_BYTES_MAX: usize = 64 << 10;
@@ -35,7 +35,8 @@ impl Sources {
             *self = Self::default();
         }
         self.bytes += rows::weight(source);
-        *self.accesses.entry(source.into()).or_insert(Access::of(source).ok())
+        // A script that only reads at the highest level does so at every level.
+        *self.accesses.entry(source.into()).or_insert(Access::of(source, FEATURE_LEVEL).ok())
     }
 }
 

@@ -20,7 +20,7 @@ impl Parse for Load {
 impl Write for Load {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
         let (script, is_kept) = Script::of(&txn.view(), &self.0)?;
-        script.keep_loaded(txn, is_kept)?;
+        script.keep_loaded(txn, &self.0, is_kept)?;
         Ok(Reply::bulk(script.digest.to_vec()))
     }
 }
@@ -38,7 +38,7 @@ impl Write for Keep {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
         let (script, is_kept) = Script::of(&txn.view(), &self.0)?;
         if !is_kept {
-            script.keep_evaluated(txn)?;
+            script.keep_evaluated(txn, &self.0)?;
         }
         Ok(Reply::OK)
     }
@@ -58,6 +58,31 @@ impl Read for Exists {
         let exists = |digest: &Bytes| Ok(Reply::count(Script::find(view, digest)?.is_some()));
         self.0.iter().map(exists).collect::<Result<_>>().map(Reply::Array)
     }
+}
+
+/// SCRIPT SHOW sha1
+pub(super) struct Show(Bytes);
+
+impl Parse for Show {
+    fn parse(args: &mut Args<'_>) -> Result<Self, ReplyError> {
+        args.bytes().map(Self)
+    }
+}
+
+impl Read for Show {
+    fn read(&self, view: &View<'_>) -> Result<Reply> {
+        match scripts::find_source(view, &self.0)? {
+            Some(source) => Ok(Reply::Bulk(source)),
+            // EVAL caches a script in one shard only, so the merge of all replies decides.
+            None if view.is_split() => Ok(Reply::Null),
+            None => Err(no_source().into()),
+        }
+    }
+}
+
+/// The error of SCRIPT SHOW for an unknown digest.
+pub(crate) fn no_source() -> ReplyError {
+    refuse("NOSCRIPT No matching script.")
 }
 
 /// SCRIPT FLUSH [ASYNC | SYNC]

@@ -1,4 +1,5 @@
-//! The scripts that are kept: the bytecode of each in a row `script/<digest>`.
+//! The scripts that are kept: the bytecode of each in a row `script/<digest>`, and from feature level 5 its source in
+//! a row `source/<digest>`, which calls do not read.
 //!
 //! As in Redis 7.4, those of SCRIPT LOAD stay until SCRIPT FLUSH, and those of EVAL give way to newer ones. A list names
 //! the latter. From feature level 5, loaded scripts are only counted, so their number is unlimited and does not affect
@@ -11,7 +12,7 @@ use storage::{Steps, Txn, View};
 
 use super::compiled::{self, Kind};
 use super::rows;
-use super::source::{Access, Digest};
+use super::source::{Access, Digest, may_write_through_server};
 use crate::Result;
 use crate::errors::refuse;
 
@@ -44,6 +45,23 @@ fn row(digest: &Digest) -> [u8; PREFIX.len() + size_of::<Digest>()] {
     row
 }
 
+fn source_row(digest: &Digest) -> Vec<u8> {
+    [&b"source/"[..], &digest.to_ascii_lowercase()[..]].concat()
+}
+
+/// The source of a script that was stored at feature level 5 or later.
+pub fn find_source(view: &View<'_>, digest: &[u8]) -> Result<Option<Bytes>> {
+    let Ok(digest) = Digest::try_from(digest) else { return Ok(None) };
+    Ok(rows::get::<()>(view, &source_row(&digest))?.map(|((), source)| source))
+}
+
+fn delete(txn: &mut Txn<'_>, digest: &Digest) -> Result<()> {
+    if txn.steps().is_calibrated() {
+        rows::delete(txn, &source_row(digest))?;
+    }
+    rows::delete(txn, &row(digest))
+}
+
 /// The digest of a source.
 pub fn digest(source: &[u8], steps: &Steps) -> Result<Digest> {
     steps.spend(steps.rate(2, 4) * source.len() as u64)?;
@@ -65,34 +83,41 @@ impl Script {
     /// The script of a source, and whether it is kept.
     pub fn of(view: &View<'_>, source: &[u8]) -> Result<(Self, bool)> {
         let digest = digest(source, view.steps())?;
-        if let Some(kept) = Self::find(view, &digest)? {
+        if let Some(mut kept) = Self::find(view, &digest)? {
+            // It may have been classified at a level that has no `server` variable.
+            if kept.access.only_reads && may_write_through_server(source, view.level()) {
+                kept.access.only_reads = false;
+            }
             return Ok((kept, true));
         }
         compiled::charge(source, view.steps())?;
-        let access = Access::of(source)?;
+        let access = Access::of(source, view.level())?;
         Ok((Self { digest, access, bytecode: compiled::compile(Kind::Script, source)? }, false))
     }
 
     /// Keeps one that is not kept yet, until newer ones need its room.
-    pub fn keep_evaluated(&self, txn: &mut Txn<'_>) -> Result<()> {
+    pub fn keep_evaluated(&self, txn: &mut Txn<'_>, source: &[u8]) -> Result<()> {
         let mut evaluated = rows::list(&txn.view(), EVALUATED)?;
-        self.add_to(txn, &mut evaluated)?;
+        self.add_to(txn, source, &mut evaluated)?;
         while needs_eviction(&evaluated, txn.steps()) {
-            rows::delete(txn, &row(&evaluated.remove(0).0))?;
+            delete(txn, &evaluated.remove(0).0)?;
             txn.note_evicted_script();
         }
         rows::put_list(txn, EVALUATED, &evaluated)
     }
 
     /// Keeps it until all are flushed.
-    pub fn keep_loaded(&self, txn: &mut Txn<'_>, is_kept: bool) -> Result<()> {
+    pub fn keep_loaded(&self, txn: &mut Txn<'_>, source: &[u8], is_kept: bool) -> Result<()> {
         if !txn.steps().is_calibrated() {
-            return self.keep_listed(txn);
+            return self.keep_listed(txn, source);
         }
         let (count, bytes) = unlisted(&txn.view())?;
         // Scripts must not fill the rest of a full disk, but clients may need new ones to delete data.
         if txn.restrictions.lacks_room && bytes > LOADED_BYTES_MAX {
-            return if is_kept { Ok(()) } else { self.keep_evaluated(txn) };
+            return if is_kept { Ok(()) } else { self.keep_evaluated(txn, source) };
+        }
+        if !is_kept || find_source(&txn.view(), &self.digest)?.is_none() {
+            self.store(txn, source)?;
         }
         if is_kept {
             let mut evaluated: Vec<Listed> = rows::list(&txn.view(), EVALUATED)?;
@@ -101,20 +126,19 @@ impl Script {
             };
             evaluated.remove(at);
             rows::put_list(txn, EVALUATED, &evaluated)?;
-        } else {
-            rows::put(txn, &row(&self.digest), self.access, &self.bytecode)?;
         }
-        rows::put(txn, UNLISTED, (count + 1, bytes + rows::weight(&self.bytecode)), b"")
+        let totals = (count + 1, bytes + self.weight(txn, source));
+        rows::put(txn, UNLISTED, totals, b"")
     }
 
     /// SCRIPT LOAD below feature level 5.
-    fn keep_listed(&self, txn: &mut Txn<'_>) -> Result<()> {
+    fn keep_listed(&self, txn: &mut Txn<'_>, source: &[u8]) -> Result<()> {
         let is_this = |(digest, _): &Listed| *digest == self.digest;
         let mut loaded = rows::list(&txn.view(), LOADED)?;
         if loaded.iter().any(is_this) {
             return Ok(());
         }
-        self.add_to(txn, &mut loaded)?;
+        self.add_to(txn, source, &mut loaded)?;
         if weight(&loaded) > LOADED_BYTES_MAX {
             let why =
                 format!("OOM loaded scripts may take {LOADED_BYTES_MAX} bytes; see SCRIPT FLUSH");
@@ -126,8 +150,19 @@ impl Script {
         rows::put_list(txn, LOADED, &loaded)
     }
 
-    fn add_to(&self, txn: &mut Txn<'_>, list: &mut Vec<Listed>) -> Result<()> {
-        list.push((self.digest, rows::weight(&self.bytecode)));
+    fn add_to(&self, txn: &mut Txn<'_>, source: &[u8], list: &mut Vec<Listed>) -> Result<()> {
+        list.push((self.digest, self.weight(txn, source)));
+        self.store(txn, source)
+    }
+
+    fn weight(&self, txn: &Txn<'_>, source: &[u8]) -> usize {
+        rows::weight(&self.bytecode) + if txn.steps().is_calibrated() { source.len() } else { 0 }
+    }
+
+    fn store(&self, txn: &mut Txn<'_>, source: &[u8]) -> Result<()> {
+        if txn.steps().is_calibrated() {
+            rows::put(txn, &source_row(&self.digest), (), source)?;
+        }
         rows::put(txn, &row(&self.digest), self.access, &self.bytecode)
     }
 }
@@ -177,6 +212,6 @@ pub fn flush(txn: &mut Txn<'_>) -> Result<()> {
     } else {
         listed(&txn.view())?.into_iter().map(|(digest, _)| digest).collect()
     };
-    digests.iter().try_for_each(|digest| rows::delete(txn, &row(digest)))?;
+    digests.iter().try_for_each(|digest| delete(txn, digest))?;
     [LOADED, EVALUATED].into_iter().try_for_each(|list| rows::delete(txn, list))
 }

@@ -6,7 +6,7 @@ use resp::ReplyError;
 use storage::Restrictions;
 
 use crate::errors::refuse;
-use crate::{Handler, lookup, restrictions};
+use crate::{COMPATIBILITY_LEVEL, Handler, lookup, restrictions};
 
 /// The SHA-1 of a source, in hexadecimal digits of lower case.
 pub type Digest = [u8; 40];
@@ -22,10 +22,10 @@ pub struct Access {
 
 impl Access {
     /// That of a script.
-    pub fn of(source: &[u8]) -> Result<Self, ReplyError> {
+    pub fn of(source: &[u8], level: u32) -> Result<Self, ReplyError> {
         let flags = flags(source)?.map(|flags| flags.0);
         // Flags are taken at their word: who does not declare `no-writes` is refused where writes are.
-        Ok(Self { flags, only_reads: flags.is_none() && only_reads(source) })
+        Ok(Self { flags, only_reads: flags.is_none() && only_reads(source, level) })
     }
 
     /// What its flags say, if it has any.
@@ -112,18 +112,38 @@ fn shebang(source: &[u8]) -> Option<(String, Vec<String>)> {
 
 /// Whether every command that a source can call is spelled out, and a read. Few scripts declare `no-writes`.
 ///
-/// Commands are reached through the variable `redis` alone, and that by its name, `_G` or `load…` alone. Words in
-/// strings and comments count, too: that only errs on the safe side.
-pub fn only_reads(source: &[u8]) -> bool {
-    const HARMLESS: [&str; 4] = [".error_reply", ".status_reply", ".sha1hex", ".register_function"];
-    let source = String::from_utf8_lossy(source);
+/// Commands are reached only through the variables `redis` and `server`, and those only by name, `_G` or `load…`. Words
+/// in strings and comments count, too: that only errs on the safe side.
+pub fn only_reads(source: &[u8], level: u32) -> bool {
+    let text = String::from_utf8_lossy(source);
     let is_indirect = |word| matches!(word, "_G" | "load" | "loadstring");
-    let mut words = source.split(|it: char| !it.is_ascii_alphabetic() && it != '_');
-    let is_harmless = |used: &str| {
-        let call = used.strip_prefix(".call(").or_else(|| used.strip_prefix(".pcall("));
-        call.is_some_and(names_a_read) || HARMLESS.iter().any(|it| used.starts_with(it))
-    };
-    !words.any(is_indirect) && source.split("redis").skip(1).all(is_harmless)
+    let mut words = text.split(|it: char| !is_letter(it));
+    !words.any(is_indirect)
+        && text.split("redis").skip(1).all(is_harmless)
+        && !may_write_through_server(source, level)
+}
+
+/// Whether a source uses `server`, Valkey's alias of `redis`, for anything but reads.
+pub fn may_write_through_server(source: &[u8], level: u32) -> bool {
+    if level < COMPATIBILITY_LEVEL {
+        return false;
+    }
+    let text = String::from_utf8_lossy(source);
+    let mut neighbors = text.split("server").zip(text.split("server").skip(1));
+    neighbors.any(|(before, after)| {
+        !before.ends_with(is_letter) && !after.starts_with(is_letter) && !is_harmless(after)
+    })
+}
+
+fn is_letter(letter: char) -> bool {
+    letter.is_ascii_alphabetic() || letter == '_'
+}
+
+/// Whether the text that follows `redis` or `server` cannot reach a write command.
+fn is_harmless(used: &str) -> bool {
+    const HARMLESS: [&str; 4] = [".error_reply", ".status_reply", ".sha1hex", ".register_function"];
+    let call = used.strip_prefix(".call(").or_else(|| used.strip_prefix(".pcall("));
+    call.is_some_and(names_a_read) || HARMLESS.iter().any(|it| used.starts_with(it))
 }
 
 /// Whether the first of these arguments is nothing but the name of a read, in quotes.
@@ -141,11 +161,24 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_server_variable_counts_from_level_5() {
+        for (source, expected) in [
+            ("server.call('get', 'k')", true),
+            ("local observer, servers, server_id", true),
+            ("server.call('get', 'k') server.call('del', 'k')", false),
+            ("local api = server", false),
+        ] {
+            let verdicts = [4, 5].map(|level| only_reads(source.as_bytes(), level));
+            assert_eq!(verdicts, [true, expected], "{source}");
+        }
+    }
+
+    #[test]
     fn a_script_only_reads_if_it_has_no_way_to_anything_else() {
         for reads in
             ["return 1", "local payload = redis.call('get', 'k')", "redis.pcall( \"DBSIZE\" )"]
         {
-            assert!(only_reads(reads.as_bytes()), "{reads}");
+            assert!(only_reads(reads.as_bytes(), 5), "{reads}");
         }
         for may_write in [
             "redis.call('get', 'k') redis.call('del', 'k')",
@@ -157,7 +190,7 @@ mod tests {
             "_G['re' .. 'dis'].call('del', 'k')",
             "loadstring(ARGV[1])()",
         ] {
-            assert!(!only_reads(may_write.as_bytes()), "{may_write}");
+            assert!(!only_reads(may_write.as_bytes(), 5), "{may_write}");
         }
     }
 }

@@ -8,11 +8,13 @@ use super::introspection::Help;
 use super::key_specs;
 use super::keys::MEMORY_USAGE;
 use super::verbs::AdminVerb;
-use super::{Args, Arity, Result};
+use super::{Args, Arity, COMPATIBILITY_LEVEL, Result};
 
 mod backlog;
+pub(super) mod commandlog;
 mod config;
 mod debug;
+pub(super) mod hotkeys;
 mod latency;
 mod limits;
 mod lolwut;
@@ -92,6 +94,12 @@ static TALUS: &[Command] = &Command::family(
 static NODE: &[Command] = &Command::family(
     Group::Server,
     [
+        Command::container("commandlog", commandlog::TABLE).since_level(COMPATIBILITY_LEVEL).docs(
+            "8.1.0",
+            "Depends on subcommand.",
+            "Shows slow requests, large requests and large replies.",
+            "",
+        ),
         Command::container("config", config::TABLE).docs(
             "2.0.0",
             "Depends on subcommand.",
@@ -103,6 +111,12 @@ static NODE: &[Command] = &Command::family(
             .no_script()
             .any_time()
             .docs("1.0.0", "Depends on subcommand.", "For tests.", "subcommand [arg...]"),
+        Command::container("hotkeys", hotkeys::TABLE).since_level(COMPATIBILITY_LEVEL).docs(
+            "8.6.0",
+            "Depends on subcommand.",
+            "Finds the keys that account for the most time and traffic.",
+            "",
+        ),
         Command::admin("info", at_least(1), info).any_time().dangerous().tips(OWN_OUTPUT).docs(
             "1.0.0",
             "O(1)",

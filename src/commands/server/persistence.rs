@@ -3,11 +3,14 @@
 use resp::ReplyError;
 
 use crate::command::{Command, at_least, exactly};
+use crate::errors::refuse;
 use crate::hints::{Category, Group};
 use crate::verbs::Shutdown;
 use crate::{AdminVerb, Args, Result};
 
 const N_KEYS: &str = "O(N) where N is the size of what changed";
+const NO_SAFE_SHUTDOWN: &str = "ERR SHUTDOWN SAFE and SHUTDOWN FAILOVER are not supported: \
+     run `talus cluster drain` first, then SHUTDOWN";
 
 pub(super) static TABLE: &[Command] = &Command::family(
     Group::Server,
@@ -47,6 +50,9 @@ pub(super) static TABLE: &[Command] = &Command::family(
 
 /// BGSAVE [SCHEDULE]
 fn background_save(args: &mut Args<'_>) -> Result<AdminVerb, ReplyError> {
+    if args.keyword("CANCEL") {
+        return Err(refuse("ERR BGSAVE CANCEL is not supported: a snapshot cannot be interrupted"));
+    }
     args.keyword("SCHEDULE");
     args.finish()?;
     Ok(AdminVerb::BgSave)
@@ -60,6 +66,8 @@ fn shutdown(args: &mut Args<'_>) -> Result<AdminVerb, ReplyError> {
             shutdown.now = true;
         } else if args.keyword("FORCE") {
             shutdown.force = true;
+        } else if args.keyword("SAFE") || args.keyword("FAILOVER") {
+            return Err(refuse(NO_SAFE_SHUTDOWN));
         } else if args.keyword("ABORT") {
             shutdown.abort = true;
         } else if shutdown.save != Some(false) && args.keyword("SAVE") {

@@ -44,14 +44,13 @@ pub(super) static TABLE: &[Command] = &Command::family(
 /// SLOWLOG GET [count]
 fn get(args: &mut Args<'_>) -> Result<AdminVerb, ReplyError> {
     args.at_most(1)?;
-    if args.is_empty() {
-        return Ok(AdminVerb::SlowlogGet { count: Some(COUNT) });
-    }
+    Ok(AdminVerb::SlowlogGet { count: if args.is_empty() { Some(COUNT) } else { count(args)? } })
+}
+
+/// The number of entries to return; `None` means all.
+pub(super) fn count(args: &mut Args<'_>) -> Result<Option<u64>, ReplyError> {
     match args.integer_or(ReplyError::SlowlogCount)? {
-        -1 => Ok(AdminVerb::SlowlogGet { count: None }),
-        count => {
-            let count = u64::try_from(count).map_err(|_| ReplyError::SlowlogCount)?;
-            Ok(AdminVerb::SlowlogGet { count: Some(count) })
-        }
+        -1 => Ok(None),
+        count => u64::try_from(count).map(Some).map_err(|_| ReplyError::SlowlogCount),
     }
 }

@@ -56,6 +56,42 @@ fn scripts_can_call_waiting_commands_from_level_5() {
 }
 
 #[test]
+fn the_sandbox_is_extended_from_level_5() {
+    let (mut old, mut new) = (at_level(4), at_level(5));
+    for (expression, before, after) in [
+        ("type(rawget(_G, 'server'))", "nil", "table"),
+        ("type(cjson.decode_array_with_array_mt)", "nil", "function"),
+        ("cjson.encode(setmetatable({}, {__is_cjson_array = true}))", "{}", "[]"),
+    ] {
+        assert_eq!(eval(&mut old, expression), Reply::bulk(before));
+        assert_eq!(eval(&mut new, expression), Reply::bulk(after));
+    }
+    for (keyspace, expected) in [(&mut old, "ERR Invalid command"), (&mut new, "ERR Wrong number")]
+    {
+        let error = refusal(eval(keyspace, "redis.acl_check_cmd('eval')")).to_string();
+        assert!(error.starts_with(expected), "{error}");
+    }
+}
+
+#[test]
+fn loading_a_script_of_level_4_again_stores_its_source_and_access() {
+    let source = "return server.call('INCR', 'n')";
+    let digest = lua::sha1_hex(source.as_bytes()).escape_ascii().to_string();
+    let (load, show) = (format!(r#"SCRIPT LOAD "{source}""#), format!("SCRIPT SHOW {digest}"));
+    let keyspace = &mut at_level(4);
+    keyspace.ask(&load);
+    keyspace.commit(|txn| {
+        txn.set_level(5);
+        Ok(Reply::OK)
+    });
+    assert_eq!(refusal(keyspace.ask(&show)).to_string(), "NOSCRIPT No matching script.");
+    assert_eq!(eval(keyspace, "server.call('INCR', 'n')"), Reply::Integer(1));
+    keyspace.ask(&load);
+    assert_eq!(keyspace.ask(&show), Reply::bulk(source));
+    assert_eq!(keyspace.ask(&format!("EVALSHA {digest} 0")), Reply::Integer(2));
+}
+
+#[test]
 fn bit_ranges_are_checked_before_the_key_from_level_5() {
     let (mut old, mut new) = (at_level(4), at_level(5));
     for request in ["BITCOUNT none a b", "BITCOUNT none 0", "BITPOS none 0 a"] {

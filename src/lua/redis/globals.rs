@@ -20,7 +20,12 @@ pub struct Globals {
     /// Those of a library while it registers its functions.
     pub for_loading: TableId,
     pub string_metatable: TableId,
+    /// Marks decoded JSON arrays. The frozen sandbox has none.
+    pub array_metatable: Option<TableId>,
 }
+
+/// Log entries below feature level 5 run in the sandbox of this version, so not even its number of tables may change.
+const FROZEN_VERSION: &str = "7.2.4";
 
 /// The metatable that makes an error of a missing variable.
 static STRICT: &[Native] = &[Native("__index", missing)];
@@ -77,11 +82,14 @@ impl Globals {
             TableId(Rc::new(Header::new(Kind::Shared, tables.len() - 1)))
         };
         let string = add(string::FUNCTIONS, &[]);
+        let is_frozen = version == FROZEN_VERSION;
+        let mut cjson = vec![("null", Value::Null)];
+        cjson.extend(functions(json::ARRAY_OPTION).filter(|_| !is_frozen));
         let constants = [("pi", std::f64::consts::PI.into()), ("huge", f64::INFINITY.into())];
         let variables = [
             ("_VERSION", "Lua 5.1".into()),
             ("bit", add(bit::FUNCTIONS, &[]).into()),
-            ("cjson", add(json::FUNCTIONS, &[("null", Value::Null)]).into()),
+            ("cjson", add(json::FUNCTIONS, &cjson).into()),
             ("cmsgpack", add(msgpack::FUNCTIONS, &[]).into()),
             ("coroutine", add(coroutine::FUNCTIONS, &[]).into()),
             ("math", add(math::FUNCTIONS, &constants).into()),
@@ -96,10 +104,17 @@ impl Globals {
         let for_loading = add(&[], &[("redis", Value::from(&redis_for_loading))]);
         let string_metatable = add(&[], &[("__index", string.into())]);
         let strict = add(STRICT, &[]);
+        let array_metatable = (!is_frozen).then(|| add(&[], &[(json::ARRAY_MARK, true.into())]));
         for TableId(handle) in [&for_calls, &for_loading, &redis_for_loading] {
             tables[handle.id].metatable = Some(strict.clone());
         }
         tables[for_calls.0.id].set("_G".into(), Value::from(&for_calls));
-        Self { tables, for_calls, for_loading, string_metatable }
+        if !is_frozen {
+            for TableId(handle) in [&for_calls, &for_loading] {
+                let redis = tables[handle.id].field("redis");
+                tables[handle.id].set("server".into(), redis);
+            }
+        }
+        Self { tables, for_calls, for_loading, string_metatable, array_metatable }
     }
 }

@@ -185,6 +185,9 @@ impl Keyspace {
         self.flushes.clear();
         self.recorder = Recorder::default();
         txn.record_effects(self.has_backlog);
+        if self.observer.as_ref().is_some_and(|observer| observer.wants_fields()) {
+            txn.record_fields();
+        }
         let users_version = self.users.version;
         for entry in entries.iter().take_while(|entry| split::slot_in(entry).is_none()) {
             match self.apply_entry(&mut txn, entry, hurry) {

@@ -28,6 +28,12 @@ pub trait Observer: Send + Sync {
     #[doc(hidden)]
     fn script_flushed(&self, _flush: &ScriptFlush) {}
 
+    /// Whether changes should name the hash fields that they affect.
+    #[doc(hidden)]
+    fn wants_fields(&self) -> bool {
+        false
+    }
+
     /// A snapshot has replaced the state: anything may have happened.
     fn replaced(&self);
 }

@@ -16,7 +16,9 @@ use resp::{Reply, ReplyError};
 use crate::session::Plan;
 use crate::{Client, Server, now, read};
 use talus_commands::acl::AclVerb;
-use talus_commands::verbs::{AdminVerb, ClusterVerb, Question, SentinelVerb, TrackingVerb};
+use talus_commands::verbs::{
+    AdminVerb, ClusterVerb, LogVerb, Question, SentinelVerb, TrackingVerb,
+};
 
 /// By which users a request may be allowed.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -53,6 +55,7 @@ impl Need {
             | Verb::Sentinel(SentinelVerb::About(_, Question::Failover)) => Self::Latest,
             Verb::Acl(AclVerb::WhoAmI | AclVerb::GenPass(_))
             | Verb::Cluster(_)
+            | Verb::CommandLog(_, LogVerb::Len)
             | Verb::Info { .. }
             | Verb::LastSave
             | Verb::LatencyDoctor

@@ -9,10 +9,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use proto::log::v1::Item;
-use resp::{Reply, Request};
+use resp::Reply;
 
 use super::Connection;
-use crate::session::{Ending, Finished, Query};
+use super::wire::Begun;
+use crate::node_commands::Cost;
+use crate::session::{Ending, Finished, Query, bytes_of};
 use crate::{Client, Server};
 use talus_base::telemetry::traces::{Span, Tracer};
 use talus_commands::Command;
@@ -21,24 +23,25 @@ use talus_commands::Command;
 const KEYS_MAX: usize = 256;
 
 impl Connection {
-    /// Counts the requests of a run. `words` are looked up only for the slow log.
-    pub(crate) fn account_run(
+    /// Counts the requests of a run that takes `bytes` of memory. `words` are looked up only if they may be recorded.
+    pub(crate) fn account_run<'r>(
         &self,
         commands: impl Iterator<Item = &'static Command> + Clone,
         each: Duration,
-        words: impl Fn(usize) -> Option<Request>,
+        bytes: usize,
+        words: impl Fn(usize) -> Option<&'r [Bytes]>,
     ) {
         let mut rest = commands.clone().peekable();
         while let Some(first) = rest.next() {
             let more = std::iter::from_fn(|| rest.next_if(|next| next.id == first.id)).count();
             self.server.telemetry.executed(first.id, each, 1 + more);
         }
-        if self.server.slowlog.is_slow(each.as_micros() as u64) {
+        if self.server.may_record(each, bytes) {
             for (at, command) in commands.enumerate() {
-                self.server.note_if_slow(
+                self.server.record_request(
                     &self.client,
                     command,
-                    &words(at).unwrap_or_default(),
+                    words(at).unwrap_or_default(),
                     each,
                 );
             }
@@ -64,14 +67,15 @@ impl Connection {
     }
 
     /// Counts a request that was no part of a run.
-    pub(crate) fn account_finished(&self, finished: &Finished, took: Duration) {
+    pub(crate) fn account_finished(&self, finished: &Finished, begun: Begun) {
         let Finished { command, request, ending, .. } = finished;
         match ending {
             Ending::Rejected => return self.server.telemetry.rejected(command.id),
             Ending::Failed => self.server.telemetry.failed(command.id),
             Ending::Answered => {}
         }
-        self.server.account(&self.client, command, request, took);
+        self.server.account(&self.client, command, request, self.wire.took(begun));
+        self.server.account_reply(&self.client, command, request, self.wire.produced_since(begun));
     }
 }
 
@@ -85,7 +89,26 @@ impl Server {
         took: Duration,
     ) {
         self.telemetry.executed(command.id, took, 1);
-        self.note_if_slow(client, command, request, took);
+        if self.may_record(took, bytes_of(request)) {
+            self.record_request(client, command, request, took);
+        }
+    }
+
+    /// Offers the size of a reply to COMMANDLOG and HOTKEYS.
+    #[inline]
+    pub(crate) fn account_reply(
+        &self,
+        client: &Client,
+        command: &Command,
+        request: &[Bytes],
+        bytes: u64,
+    ) {
+        if self.size_logs.replies.is_slow(bytes) {
+            self.size_logs.replies.note(bytes, request, client);
+        }
+        if self.key_profiler.is_active() {
+            self.key_profiler.note(command, request, Cost { time: Duration::ZERO, bytes });
+        }
     }
 
     #[cold]
@@ -103,11 +126,38 @@ impl Server {
         }
     }
 
-    fn note_if_slow(&self, client: &Client, command: &Command, request: &[Bytes], took: Duration) {
-        if !command.is_not_slowlogged() {
-            self.slowlog.note(took.as_micros() as u64, request, client);
+    /// Whether requests that take `bytes` of memory may have to be recorded. Their encoding is always smaller.
+    fn may_record(&self, took: Duration, bytes: usize) -> bool {
+        self.slowlog.is_slow(took.as_micros() as u64)
+            || self.size_logs.requests.is_slow(bytes as u64)
+            || self.key_profiler.is_active()
+    }
+
+    #[cold]
+    fn record_request(
+        &self,
+        client: &Client,
+        command: &Command,
+        request: &[Bytes],
+        took: Duration,
+    ) {
+        if command.is_not_slowlogged() {
+            return;
+        }
+        let bytes = encoded_bytes(request);
+        self.slowlog.note(took.as_micros() as u64, request, client);
+        self.size_logs.requests.note(bytes, request, client);
+        if self.key_profiler.is_active() {
+            self.key_profiler.note(command, request, Cost { time: took, bytes });
         }
     }
+}
+
+/// The size of a request as a RESP array.
+fn encoded_bytes(request: &[Bytes]) -> u64 {
+    let header = |length: usize| u64::from(length.checked_ilog10().unwrap_or(0)) + 4;
+    let words: u64 = request.iter().map(|word| header(word.len()) + word.len() as u64 + 2).sum();
+    header(request.len()) + words
 }
 
 /// The span of a run of writes or a transaction, if it is to be traced.

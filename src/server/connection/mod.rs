@@ -219,6 +219,7 @@ impl Connection {
         self.take_invalidations(self.session.protocol()).await?;
         self.decoder.set_limits(self.server.config.resp_limits());
         self.turn().await?;
+        self.client.note_db(self.session.db());
         self.wire.push().await?;
         self.client.note_turn(self.session.queued());
         self.closing |= self.client.is_killed();
@@ -312,7 +313,7 @@ impl Connection {
             self.client.tracking.end_opting();
         }
         if let Some((finished, begun)) = finished {
-            self.account_finished(&finished, self.wire.took(begun));
+            self.account_finished(&finished, begun);
         }
         if self.wire.output.len() >= WRITE_BYTES { self.wire.push().await } else { Ok(()) }
     }
@@ -478,7 +479,7 @@ impl Connection {
         match std::mem::replace(&mut self.run, Run::Empty) {
             Run::Empty => return Ok(()),
             Run::Writes(writes) => self.write_run(writes, protocol).await?,
-            Run::Reads(reads) => self.read_run(&reads.queries, protocol).await?,
+            Run::Reads(reads) => self.read_run(&reads, protocol).await?,
         }
         self.take_invalidations(protocol).await
     }
@@ -507,16 +508,18 @@ impl Connection {
         if matches!(writes.commands[..], [command] if self.invalidates_first(command)) {
             self.take_invalidations(protocol).await?;
         }
-        for (reply, command) in replies.into_iter().zip(&writes.commands) {
+        let words = |at: usize| Some(&writes.items.get(at)?.requests.first()?.args[..]);
+        for (at, (reply, command)) in replies.into_iter().zip(&writes.commands).enumerate() {
             let reply = self.client.position.show(self.client.position.note(reply));
+            let start = self.wire.produced();
             self.wire.reply(&reply, protocol);
+            let bytes = self.wire.produced() - start;
+            self.server.account_reply(&self.client, command, words(at).unwrap_or_default(), bytes);
             if reply.is_error() {
                 self.server.telemetry.failed(command.id);
             }
         }
-        let words = |item: &'_ Item| item.requests.first().map(|request| request.args.clone());
-        let commands = writes.commands.iter().copied();
-        self.account_run(commands, each, |at| writes.items.get(at).and_then(words));
+        self.account_run(writes.commands.iter().copied(), each, writes.bytes, words);
         Ok(())
     }
 
@@ -537,12 +540,15 @@ impl Connection {
         replies
     }
 
-    async fn read_run(&mut self, queries: &[Query], protocol: Protocol) -> io::Result<()> {
+    async fn read_run(&mut self, reads: &Reads, protocol: Protocol) -> io::Result<()> {
+        let queries = &reads.queries[..];
         self.sample_queries(queries);
         let took = read::run(&self.server, queries, protocol, &mut self.wire).await?;
         let each = took / queries.len().max(1) as u32;
         let commands = queries.iter().map(|query| query.command);
-        self.account_run(commands, each, |at| queries.get(at).map(|query| query.request.clone()));
+        self.account_run(commands, each, reads.bytes, |at| {
+            queries.get(at).map(|it| &it.request[..])
+        });
         Ok(())
     }
 

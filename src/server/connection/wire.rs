@@ -38,6 +38,8 @@ pub struct Begun {
     at: Instant,
     /// How long others had waited for the client by then.
     waited: Duration,
+    /// See [`Wire::produced`].
+    produced: u64,
 }
 
 /// Both directions of a connection.
@@ -53,6 +55,8 @@ pub struct Wire {
     sent_while_stalled: usize,
     /// To be written.
     pub output: BytesMut,
+    /// Bytes written so far.
+    written: u64,
     /// Bytes of requests that were understood and are still needed.
     pub kept: usize,
     /// Whether the client wants to hear the reply to the request in hand: see CLIENT REPLY.
@@ -90,6 +94,7 @@ impl Wire {
             socket,
             input: BytesMut::new(),
             output: BytesMut::new(),
+            written: 0,
             kept: 0,
             is_heard: true,
             waited: Duration::ZERO,
@@ -126,7 +131,17 @@ impl Wire {
 
     /// The same a moment ago, since when nobody has waited for the client.
     pub fn begun_at(&self, at: Instant) -> Begun {
-        Begun { at, waited: self.waited }
+        Begun { at, waited: self.waited, produced: self.produced() }
+    }
+
+    /// The bytes of all output so far, written or not.
+    pub fn produced(&self) -> u64 {
+        self.written + self.output.len() as u64
+    }
+
+    /// The bytes of output since something began.
+    pub fn produced_since(&self, begun: Begun) -> u64 {
+        self.produced().saturating_sub(begun.produced)
     }
 
     /// How long it has taken until now, less what the client took to take replies.
@@ -308,6 +323,7 @@ impl Wire {
         self.server.telemetry.counters.net_output_bytes.add(bytes as u64);
         self.server.telemetry.counters.net_writes.increment();
         let _ = self.output.split_to(bytes);
+        self.written += bytes as u64;
         self.stalled = (!self.output.is_empty()).then(now);
         if self.output.is_empty() {
             self.over_soft = None;

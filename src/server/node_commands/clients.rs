@@ -9,37 +9,32 @@ use resp::{Reply, ReplyError};
 use super::blocked::Unblock;
 use crate::maintenance::sweep::sweep_if_due;
 use crate::{Client, Server};
-use talus_commands::verbs::{ClientKill, ClientType, KillFilters};
+use talus_commands::verbs::{ClientKill, ClientProperty, ClientType, KillFilters};
 
 /// CLIENT LIST.
-pub fn list(server: &Server, kind: Option<ClientType>, ids: &[u64]) -> Reply {
+pub fn list(
+    server: &Server,
+    caller: &Client,
+    kind: Option<ClientType>,
+    ids: &[u64],
+    filters: &KillFilters,
+) -> Result<Reply, ReplyError> {
     let mut text = String::new();
-    for client in server.clients.all() {
+    for client in matching(server, caller, filters)? {
         let is_asked_for = ids.is_empty() || ids.contains(&client.id());
-        if is_asked_for && kind.is_none_or(|kind| kind == kind_of(&client)) {
+        if is_asked_for && kind.is_none_or(|kind| kind == client.kind()) {
             // Writing to a string cannot fail.
             let _ = writeln!(text, "{}", client.describe());
         }
     }
-    Reply::text(text)
-}
-
-/// Members speak to each other elsewhere.
-fn kind_of(client: &Client) -> ClientType {
-    if client.is_redis_replica() {
-        ClientType::Replica
-    } else if client.is_subscriber() {
-        ClientType::PubSub
-    } else {
-        ClientType::Normal
-    }
+    Ok(Reply::text(text))
 }
 
 /// CLIENT KILL.
 pub fn kill(server: &Server, caller: &Client, whom: &ClientKill) -> Reply {
     match whom {
         ClientKill::Address(address) => kill_address(server, address),
-        ClientKill::Filters(filters) => kill_matching(server, caller, filters),
+        ClientKill::Filters(filters) => kill_matching(server, caller, filters).into(),
     }
 }
 
@@ -54,31 +49,31 @@ fn kill_address(server: &Server, address: &str) -> Reply {
     }
 }
 
-fn kill_matching(server: &Server, caller: &Client, filters: &KillFilters) -> Reply {
-    let users = server.access().users();
-    if let Some(user) = filters.user.as_ref().filter(|user| users.get(user.as_bytes()).is_none()) {
-        return Reply::Error(ReplyError::NoSuchUser(user.clone()));
-    }
-    let is_spared = |client: &Client| client.id() == caller.id() && !filters.me_too;
-    let clients = server.clients.all();
-    let doomed: Vec<&Arc<Client>> =
-        clients.iter().filter(|client| matches(client, filters) && !is_spared(client)).collect();
-    for client in &doomed {
-        client.kill();
-    }
-    Reply::count(doomed.len())
+fn kill_matching(
+    server: &Server,
+    caller: &Client,
+    filters: &KillFilters,
+) -> Result<Reply, ReplyError> {
+    let clients = matching(server, caller, filters)?;
+    clients.iter().for_each(|client| client.kill());
+    Ok(Reply::count(clients.len()))
 }
 
-fn matches(client: &Client, filters: &KillFilters) -> bool {
-    let is = |wanted: &Option<String>, found: std::net::SocketAddr| {
-        wanted.as_ref().is_none_or(|wanted| *wanted == found.to_string())
-    };
-    filters.id.is_none_or(|id| id == client.id())
-        && filters.kind.is_none_or(|kind| kind == kind_of(client))
-        && filters.user.as_ref().is_none_or(|user| user.as_bytes() == client.login.user().name)
-        && filters.max_age_s.is_none_or(|age| client.age().as_secs() >= age)
-        && is(&filters.address, client.address())
-        && is(&filters.local_address, client.local_address())
+fn matching(
+    server: &Server,
+    caller: &Client,
+    filters: &KillFilters,
+) -> Result<Vec<Arc<Client>>, ReplyError> {
+    let users = server.access().users();
+    let excluded = filters.extended.iter().filter_map(|filter| match &filter.property {
+        ClientProperty::User(user) => Some(user),
+        _ => None,
+    });
+    let mut named = filters.user.iter().chain(excluded);
+    if let Some(user) = named.find(|user| users.get(user.as_bytes()).is_none()) {
+        return Err(ReplyError::NoSuchUser(user.clone()));
+    }
+    Ok(server.clients.all().into_iter().filter(|client| client.matches(filters, caller)).collect())
 }
 
 /// CLIENT PAUSE.

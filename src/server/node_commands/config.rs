@@ -120,6 +120,7 @@ async fn follow(server: &Server) {
     server.replica.load().consensus.limit_moves(server.config.now().shards.move_bytes_per_s.0);
     restrictions::update(server);
     server.slowlog.follow(&server.config);
+    server.size_logs.follow(&server.config);
     server.telemetry.spikes.set_threshold(server.config.now().log.spike_threshold_ms.0);
     server.observers.tracking.evict().await;
 }

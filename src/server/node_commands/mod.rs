@@ -17,6 +17,7 @@ mod clients;
 mod cluster;
 mod config;
 mod debug;
+mod hotkeys;
 mod info;
 mod latency;
 mod masters;
@@ -45,16 +46,18 @@ use super::{Client, Server, monitor, tracking};
 use crate::export::{feed, redis_replicas};
 use crate::read::consistency;
 use crate::session::{Door, Gatekeeper};
-use talus_commands::verbs::AdminVerb;
+use talus_commands::verbs::{AdminVerb, LogKind, LogVerb};
 
 pub use blocked::{Blocked, Unblock, Waiting, unblocked};
 pub use config::reload_settings;
+pub(crate) use hotkeys::{Cost, KeyProfiler};
 pub(crate) use masters::{is_scoped, scope_of};
 pub use memory::{Allocator, MemoryMarks};
 pub use persistence::{Saves, save_at_points};
 pub use scripts::RunningScripts;
 pub use seeding::FirstUsers;
 pub use sentinel::announce_changes;
+pub(crate) use slowlog::SizeLogs;
 pub use slowlog::{SlowLog, redacted};
 
 /// Carries out what `client` asks of the node.
@@ -67,7 +70,9 @@ pub async fn carry_out(server: &Arc<Server>, client: &Arc<Client>, verb: AdminVe
         Verb::ConfigSet(pairs) => config::set(server, &pairs).await,
         Verb::ConfigRewrite => config::rewrite(server).await,
         Verb::ConfigResetStat => config::reset_stat(server),
-        Verb::ClientList { kind, ids } => clients::list(server, kind, &ids),
+        Verb::ClientList { kind, ids, filters } => {
+            clients::list(server, client, kind, &ids, &filters).into()
+        }
         Verb::ClientKill(whom) => clients::kill(server, client, &whom),
         Verb::ClientPause { timeout_ms, all } => clients::pause(server, timeout_ms, all),
         Verb::ClientUnpause => clients::unpause(server).await,
@@ -86,13 +91,8 @@ pub async fn carry_out(server: &Arc<Server>, client: &Arc<Client>, verb: AdminVe
             wait::wait(server, client, replicas, timeout_ms).await
         }
         Verb::WaitAof { local, replicas, timeout_ms } => {
-            wait::wait_aof(
-                server,
-                client,
-                wait::Copies { is_local: local > 0, replicas },
-                timeout_ms,
-            )
-            .await
+            let copies = wait::Copies { is_local: local > 0, replicas };
+            wait::wait_aof(server, client, copies, timeout_ms).await
         }
         Verb::Failover(request) => replication::failover(server, &request).await,
         Verb::LastSave => persistence::last_save(server),
@@ -114,9 +114,13 @@ pub async fn carry_out(server: &Arc<Server>, client: &Arc<Client>, verb: AdminVe
         Verb::Pika(verb) => pika::pika(server, client, verb).await,
         Verb::KillScripts(kind) => server.scripts.kill(kind).into(),
         Verb::FunctionStats => scripts::function_stats(server).await.into(),
-        Verb::SlowlogGet { count } => slowlog::get(server, count),
-        Verb::SlowlogLen => slowlog::len(server),
-        Verb::SlowlogReset => slowlog::reset(server),
+        Verb::SlowlogGet { count } => {
+            slowlog::carry_out(server, LogKind::Slow, LogVerb::Get(count))
+        }
+        Verb::SlowlogLen => slowlog::carry_out(server, LogKind::Slow, LogVerb::Len),
+        Verb::SlowlogReset => slowlog::carry_out(server, LogKind::Slow, LogVerb::Reset),
+        Verb::CommandLog(kind, verb) => slowlog::carry_out(server, kind, verb),
+        Verb::HotKeys(verb) => server.key_profiler.carry_out(verb).into(),
         Verb::LatencyLatest => latency::latest(server),
         Verb::LatencyHistory(event) => latency::history(server, &event),
         Verb::LatencyGraph(event) => latency::graph(server, &event),

@@ -1,4 +1,4 @@
-//! SLOWLOG: the last requests that took long, as Redis keeps them.
+//! SLOWLOG and COMMANDLOG: the most recent slow requests, large requests and large replies.
 //!
 //! What is kept of a request is bounded in words and bytes, and secrets are not kept at all.
 
@@ -13,6 +13,7 @@ use super::time::unix_seconds;
 use crate::{Client, Server};
 use talus_base::config::Live;
 use talus_base::config::redis::setting;
+use talus_commands::verbs::{LogKind, LogVerb};
 
 /// Words kept of a request.
 const ARGS_MAX: usize = 32;
@@ -50,13 +51,17 @@ struct Entry {
 impl SlowLog {
     /// An empty log with the limits of a configuration.
     pub fn new(config: &Live) -> Self {
-        let log = Self {
+        let log = Self::disabled();
+        log.follow(config);
+        log
+    }
+
+    fn disabled() -> Self {
+        Self {
             slower_than: AtomicI64::new(-1),
             entries_max: AtomicUsize::new(0),
             kept: Mutex::default(),
-        };
-        log.follow(config);
-        log
+        }
     }
 
     /// Takes over the limits of a configuration that may have changed.
@@ -139,20 +144,45 @@ impl Entry {
     }
 }
 
-/// SLOWLOG GET.
-pub fn get(server: &Server, count: Option<u64>) -> Reply {
-    Reply::Array(server.slowlog.newest(count).into_iter().map(Entry::reply).collect())
+/// COMMANDLOG and SLOWLOG.
+pub fn carry_out(server: &Server, kind: LogKind, verb: LogVerb) -> Reply {
+    let log = match kind {
+        LogKind::Slow => &server.slowlog,
+        LogKind::LargeRequest => &server.size_logs.requests,
+        LogKind::LargeReply => &server.size_logs.replies,
+    };
+    match verb {
+        LogVerb::Get(count) => {
+            Reply::Array(log.newest(count).into_iter().map(Entry::reply).collect())
+        }
+        LogVerb::Len => Reply::count(log.len()),
+        LogVerb::Reset => {
+            log.clear();
+            Reply::OK
+        }
+    }
 }
 
-/// SLOWLOG LEN.
-pub fn len(server: &Server) -> Reply {
-    Reply::count(server.slowlog.len())
+/// The logs of large requests and replies. Their thresholds and entries hold bytes instead of microseconds.
+pub(crate) struct SizeLogs {
+    pub requests: SlowLog,
+    pub replies: SlowLog,
 }
 
-/// SLOWLOG RESET.
-pub fn reset(server: &Server) -> Reply {
-    server.slowlog.clear();
-    Reply::OK
+impl SizeLogs {
+    pub fn new(config: &Live) -> Self {
+        let logs = Self { requests: SlowLog::disabled(), replies: SlowLog::disabled() };
+        logs.follow(config);
+        logs
+    }
+
+    /// Applies the current settings.
+    pub fn follow(&self, config: &Live) {
+        let config = config.now();
+        let log = &config.log;
+        self.requests.limit(log.request_larger_than, log.large_requests_max.into());
+        self.replies.limit(log.reply_larger_than, log.large_replies_max.into());
+    }
 }
 
 /// What is kept of a request: its first words, none of them long, no secrets.
@@ -240,11 +270,7 @@ mod tests {
 
     #[test]
     fn the_newest_are_kept() {
-        let log = SlowLog {
-            slower_than: AtomicI64::new(-1),
-            entries_max: AtomicUsize::new(0),
-            kept: Mutex::default(),
-        };
+        let log = SlowLog::disabled();
         assert!(!log.is_slow(u64::MAX));
         log.limit(10, 2);
         assert!(log.is_slow(10) && !log.is_slow(9));

@@ -16,6 +16,7 @@ use storage::{Message, Misses, Touched};
 use tokio::sync::Notify;
 use tokio::task::coop;
 
+use super::subkeys::{self, FieldEvent};
 use crate::Server;
 use talus_base::config::{EventClasses, Live};
 use talus_base::telemetry::Metrics;
@@ -47,11 +48,16 @@ impl Events {
         Self { config, telemetry, queue: Mutex::default(), filled: Notify::new() }
     }
 
+    /// Whether subkey notifications are enabled.
+    pub fn wants_fields(&self) -> bool {
+        self.config.now().server.keyspace_events.has_subkeys()
+    }
+
     /// Takes changes that were committed, if their events are asked for or messages come with them.
     pub fn note(&self, touched: Touched) {
         let config = self.config.now();
         let classes = config.server.keyspace_events;
-        let has_events = classes.has('K') || classes.has('E');
+        let has_events = classes.has('K') || classes.has('E') || classes.has_subkeys();
         let count = touched.messages.len() + if has_events { touched.changes().len() } else { 0 };
         if count == 0 {
             return;
@@ -62,6 +68,10 @@ impl Events {
         }
         queue.bytes += touched.keys().map(|(_, key)| key.len() + CHANGE_BYTES).sum::<usize>();
         queue.bytes += touched.messages.iter().map(message_bytes).sum::<usize>();
+        queue.bytes += touched.field_bytes();
+        if touched.has_lost_fields() {
+            self.telemetry.counters.messages_lost.increment();
+        }
         queue.changes.push((touched, classes));
         self.filled.notify_one();
     }
@@ -90,7 +100,9 @@ pub async fn publish_events(server: Arc<Server>) {
 /// Most events have no subscriber. That is found out once for each kind, and then no message is made.
 async fn publish_changes(server: &Server, touched: &Touched, classes: EventClasses) {
     let mut kinds: Vec<((u32, Event), Channels)> = Vec::new();
-    for (key, change) in touched.changes() {
+    let has_subkeys =
+        classes.has_subkeys() && server.pubsub.may_have_audience(&subkeys::PREFIX.into());
+    for (position, (key, change)) in touched.changes().enumerate() {
         for event in events(change) {
             let kind = (change.db, event);
             let at = kinds.iter().position(|(known, _)| *known == kind).unwrap_or_else(|| {
@@ -98,6 +110,11 @@ async fn publish_changes(server: &Server, touched: &Touched, classes: EventClass
                 kinds.len() - 1
             });
             kinds[at].1.messages(key).for_each(|message| _ = server.tell(&message));
+            if has_subkeys && event.class == 'h' {
+                let fields = touched.fields(position);
+                let event = FieldEvent { db: change.db, name: event.name, key, fields };
+                event.publish(server, classes).await;
+            }
         }
         coop::consume_budget().await;
     }

@@ -10,6 +10,7 @@
 pub(crate) mod events;
 mod patterns;
 pub(crate) mod pushes;
+mod subkeys;
 mod subscriptions;
 
 use std::ops::Bound;

@@ -98,6 +98,10 @@ impl Observer for Observers {
         }
     }
 
+    fn wants_fields(&self) -> bool {
+        self.events.wants_fields()
+    }
+
     fn replaced(&self) {
         self.tracking.invalidate_all();
         self.waiters.wake_all();

@@ -38,7 +38,8 @@ impl Session {
             Verb::ClientInfo => return Ok(reply(self.client.info_reply())),
             Verb::ClientReply(mode) => return Ok(self.set_reply_mode(mode)),
             Verb::ClientSetInfo { fact, value } => self.client.set_info(fact, &value)?,
-            Verb::ClientNoEvict(_) => {}
+            Verb::ClientNoEvict(_) | Verb::ClientCapa(false) => {}
+            Verb::ClientCapa(true) => self.client.declare_redirect(),
             Verb::ClientNoTouch(no_touch) => self.client.set_no_touch(no_touch),
             Verb::ClientRouting(is_forwarded) => self.set_routing(is_forwarded, gate),
             Verb::ClientConsistency(None) => {

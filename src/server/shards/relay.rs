@@ -98,6 +98,10 @@ impl Observer for ShardObserver {
         self.node.called(origin, caller);
     }
 
+    fn wants_fields(&self) -> bool {
+        self.node.wants_fields()
+    }
+
     fn replaced(&self) {
         self.route.upgrade().inspect(|route| route.relay.listeners.lock().clear());
         self.node.replaced();
@@ -254,7 +258,7 @@ pub fn serve_changes(shards: &Shards, asked: &wire::Route) -> Result<ChangesStre
 
 fn pack(index: u64, touched: &Touched, attempts: &[Attempt]) -> Changed {
     let number = |kind: Option<Kind>| kind.map_or(0, |kind| kind as u32 + 1);
-    let change = |(key, it): (&[u8], &Change)| KeyChange {
+    let change = |(position, (key, it)): (usize, (&[u8], &Change))| KeyChange {
         db: it.db,
         key: Bytes::copy_from_slice(key),
         event: it.event.into(),
@@ -264,6 +268,7 @@ fn pack(index: u64, touched: &Touched, attempts: &[Attempt]) -> Changed {
         size_before: it.size_before,
         size: it.size,
         has_new_deadline: it.has_new_deadline,
+        fields: touched.fields(position).to_vec(),
     };
     let publication = |it: &Message| Publication {
         channel: it.channel.clone(),
@@ -281,7 +286,7 @@ fn pack(index: u64, touched: &Touched, attempts: &[Attempt]) -> Changed {
     };
     Changed {
         index,
-        changes: touched.changes().map(change).collect(),
+        changes: touched.changes().enumerate().map(change).collect(),
         emptied: touched.emptied.clone(),
         publications: touched.messages.iter().map(publication).collect(),
         attempts: attempts.iter().map(attempt).collect(),
@@ -301,6 +306,7 @@ fn unpack(changed: Changed) -> (Touched, Vec<Attempt>) {
     for it in changed.changes {
         let KeyChange { db, author, size, size_before, has_new_deadline, .. } = it;
         let (event, before, after) = (lasting(it.event), kind(it.kind_before), kind(it.kind));
+        touched.push_fields(it.fields);
         touched.push(
             &it.key,
             Change {

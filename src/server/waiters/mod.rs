@@ -95,6 +95,11 @@ impl Waiters {
         self.queues.lock().key_count()
     }
 
+    /// The number of keys on which XREADGROUP is blocked. Deleting such a key unblocks its clients.
+    pub fn group_key_count(&self) -> usize {
+        self.queues.lock().group_key_count()
+    }
+
     /// Whether anybody waits to take something from one of these keys.
     pub fn want_any(&self, keys: &[(u32, &Bytes)]) -> bool {
         keys.iter().any(|(db, key)| self.queues.lock().has_takers(*db, key))

@@ -144,6 +144,8 @@ impl HashMut<'_, '_> {
             Some(_) if has_none => self.begin_deadlines(&[])?,
             _ => {}
         }
+        let count = |hash: &Self| hash.0.now().deadlines().map(|it| it.fields.len);
+        let before = count(self);
         self.0.change_deadlines(|fields| {
             match deadline {
                 Some(deadline) => fields.put_member(field, deadline as f64),
@@ -151,6 +153,9 @@ impl HashMut<'_, '_> {
             }
             .map(drop)
         })?;
+        if deadline.is_some() || count(self) != before {
+            self.note_field(field);
+        }
         self.note_deadlines()
     }
 
@@ -168,7 +173,10 @@ impl HashMut<'_, '_> {
                 self.0.replace(place, None)?;
             }
         }
-        fields.for_each(|field| self.note_expired(field));
+        for field in fields {
+            self.note_expired(field);
+            self.note_field(field);
+        }
         self.0.change_deadlines(|fields| fields.remove_members(0..count))?;
         self.note_deadlines()?;
         Ok(count)

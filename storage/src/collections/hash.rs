@@ -14,6 +14,7 @@ use super::tree::Pages;
 use crate::Millis;
 use crate::error::Result;
 use crate::header::{Encoding, Entry, Kind};
+use crate::layout::key_in;
 use crate::limits::{Limit, Limits};
 use crate::row::Row;
 use crate::txn::Txn;
@@ -57,6 +58,7 @@ impl<'s> Txn<'s> {
     /// # Errors
     /// [`crate::Error::WrongType`] if the key holds something else.
     pub fn hash(&mut self, key: &[u8]) -> Result<HashMut<'_, 's>> {
+        self.state.touched.trim_fields();
         Open::new(self, key, Kind::Hash).map(HashMut)
     }
 }
@@ -168,6 +170,7 @@ impl HashMut<'_, '_> {
     /// Sets a field and leaves its deadline as it is. `true` if it is new.
     pub fn insert_keep_deadline(&mut self, field: &[u8], value: &[u8]) -> Result<bool> {
         self.remove_if_expired(field)?;
+        self.note_field(field);
         let limits = self.limits();
         if self.is_small() && !is_short(&limits, field, value) {
             self.grow()?;
@@ -208,6 +211,9 @@ impl HashMut<'_, '_> {
     /// Removes a field. `false` if there is none.
     pub fn remove(&mut self, field: &[u8]) -> Result<bool> {
         let is_there = !self.has_expired(field)? && self.take_out(field)?;
+        if is_there {
+            self.note_field(field);
+        }
         self.note_deadlines()?;
         Ok(is_there)
     }
@@ -221,6 +227,15 @@ impl HashMut<'_, '_> {
             self.0.change_deadlines(|fields| fields.remove_member(field).map(drop))?;
         }
         Ok(is_there)
+    }
+
+    /// Records a changed field, if subkey notifications are enabled.
+    #[inline]
+    pub(super) fn note_field(&mut self, field: &[u8]) {
+        let (found, touched) = (&self.0.found, &mut self.0.txn.state.touched);
+        if touched.records_fields() {
+            touched.note_field(found.db, key_in(found.meta.bytes()), field);
+        }
     }
 
     fn is_small(&self) -> bool {

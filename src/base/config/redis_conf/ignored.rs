@@ -64,7 +64,7 @@ const HARMLESS: &str = "
     lua-enable-deprecated-api lua-enable-insecure-api lua-replicate-commands max-new-connections-per-cycle
     max-new-tls-connections-per-cycle maxmemory-eviction-tenacity min-io-threads-avoid-copy-reply mptcp
     oom-score-adj oom-score-adj-values pidfile prefetch-batch-max-size proc-title-template
-    propagation-error-behavior rdbchecksum rdbcompression sanitize-dump-payload server-cpulist server_cpulist
+    propagation-error-behavior rdbchecksum rdbcompression server-cpulist server_cpulist
     set-proc-title shutdown-on-sigint shutdown-on-sigterm shutdown-timeout supervised syslog-facility
     syslog-ident tls-auto-reload-interval tls-session-cache-size tls-session-cache-timeout use-exit-on-panic
     watchdog-period";

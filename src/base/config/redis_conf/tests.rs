@@ -127,7 +127,7 @@ fn aliases_and_unsupported_values_map_to_settings() {
         ("tcp-backlog 65536", "tcp-backlog 65535", 1),
         ("loglevel nothing", "log.level error", 1),
         ("log-format legacy", "log.format text", 1),
-        ("notify-keyspace-events KEAoc", "notify-keyspace-events KEA", 1),
+        ("notify-keyspace-events KEAocr", "notify-keyspace-events KEAoc", 1),
     ] {
         let loaded = load(line).unwrap();
         assert_eq!(loaded.config, load(equivalent).unwrap().config, "{line}");

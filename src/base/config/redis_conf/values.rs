@@ -4,8 +4,8 @@ use crate::config::Setting;
 use crate::config::source::Contents;
 use crate::config::value::Bytes;
 
-/// Classes of `notify-keyspace-events` that Redis 8 added.
-const NEWER_EVENTS: [char; 8] = ['a', 'c', 'o', 'r', 'I', 'S', 'T', 'V'];
+/// Classes of `notify-keyspace-events` that Talus lacks.
+const NEWER_EVENTS: [char; 1] = ['r'];
 
 /// Returns `text`, or replaces such a value of the directive `name` and adds a warning.
 pub(in crate::config) fn supported(

@@ -83,6 +83,10 @@ impl Decoder<'_, '_> {
             let value = self.value(depth + 1)?;
             self.vm.raw_set(&table, key, value)?;
         }
+        if end == b']' && self.vm.settings.json.marks_arrays {
+            let metatable = self.vm.shared.array_metatable.clone();
+            self.vm.table_mut(&table)?.metatable = metatable;
+        }
         Ok(table.into())
     }
 

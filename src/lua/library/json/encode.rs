@@ -1,6 +1,6 @@
 //! `cjson.encode`.
 
-use super::{DEPTH_MAX, Options};
+use super::{ARRAY_MARK, DEPTH_MAX, Options};
 use crate::library::format::take_while;
 use crate::library::table::array_shape;
 use crate::library::{Args, one};
@@ -38,6 +38,10 @@ impl Encoder<'_, '_> {
             Value::Table(_) if depth > self.vm.settings.json.encode_depth.min(DEPTH_MAX) => {
                 fail(format!("Cannot serialise, excessive nesting ({depth})"))
             }
+            Value::Table(table) if self.is_marked(value) => match self.vm.table(table).length() {
+                0 => self.put("[]"),
+                length => self.array(table, length, depth),
+            },
             Value::Table(table) => match self.array_length(table)? {
                 0 => self.object(table, depth),
                 length => self.array(table, length, depth),
@@ -69,6 +73,11 @@ impl Encoder<'_, '_> {
                 None => self.put(format!("\\u{byte:04x}"))?,
             }
         }
+    }
+
+    fn is_marked(&self, table: &Value) -> bool {
+        self.vm.shared.array_metatable.is_some()
+            && self.vm.metamethod(table, ARRAY_MARK).is_some_and(|it| it != Value::Bool(false))
     }
 
     /// 0 for what is written as an object.

@@ -33,7 +33,16 @@ pub static FUNCTIONS: &[Native] = &[
     Native("encode_sparse_array", encode_sparse_array),
 ];
 
+/// Redis 8's option that keeps empty arrays distinct from empty objects.
+pub static ARRAY_OPTION: &[Native] = &[Native("decode_array_with_array_mt", |vm, args| {
+    one(switch(args, &mut vm.settings.json.marks_arrays)?)
+})];
+
+/// The metatable field that makes a table encode as an array.
+pub const ARRAY_MARK: &str = "__is_cjson_array";
+
 pub struct Options {
+    marks_arrays: bool,
     decodes_invalid: bool,
     decode_depth: usize,
     /// Whether NaN and infinities are encoded; `None` for "as null".
@@ -49,6 +58,7 @@ pub struct Options {
 impl Default for Options {
     fn default() -> Self {
         Self {
+            marks_arrays: false,
             decodes_invalid: true,
             decode_depth: DEPTH_MAX,
             encodes_invalid: Some(false),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Facts, Field, field, zeros};
+use super::{Facts, Field, field};
 
 pub(super) fn fields(facts: &Facts<'_>) -> Vec<Field> {
     let server = facts.server;
@@ -27,6 +27,6 @@ pub(super) fn fields(facts: &Facts<'_>) -> Vec<Field> {
     fields.push(field("clients_in_timeout_table", server.blocked.with_timeout()));
     fields.push(field("total_watched_keys", watched.len()));
     fields.push(field("total_blocking_keys", server.observers.waiters.key_count()));
-    fields.extend(zeros(["total_blocking_keys_on_nokey"]));
+    fields.push(field("total_blocking_keys_on_nokey", server.observers.waiters.group_key_count()));
     fields
 }

@@ -57,6 +57,7 @@ impl HashMut<'_, '_> {
         let mut expiries = self.expiries(targets, count)?;
         let (mut rescheduled, mut expired) = (Keys::default(), Vec::new());
         let (mut previous, mut has_set) = (0, false);
+        let (records, mut changed) = (self.0.txn.state.touched.records_fields(), Vec::new());
         self.0.update(targets, &mut |found| {
             let old = expiries[if found.is_repeat { previous } else { found.tag }];
             let live = found.value.filter(|_| !has_passed(old));
@@ -73,6 +74,9 @@ impl HashMut<'_, '_> {
                 FieldEdit::Expire(_) | FieldEdit::Remove => (Edit::Remove, None),
             };
             (expiries[found.tag], previous) = (new, found.tag);
+            if records && (new != old || !matches!(edit, Edit::Keep)) {
+                changed.push(found.tag);
+            }
             if new != old {
                 rescheduled.push(found.steps, found.key, b"", found.tag)?;
             }
@@ -82,6 +86,8 @@ impl HashMut<'_, '_> {
         if has_set {
             self.0.touch();
         }
+        changed.sort_unstable();
+        changed.into_iter().for_each(|position| self.note_field(name(position)));
         expired.into_iter().for_each(|position| self.note_expired(name(position)));
         if self.0.now().deadlines().is_none() && expiries.iter().any(Option::is_some) {
             self.begin_deadlines(&[])?;
