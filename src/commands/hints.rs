@@ -121,6 +121,12 @@ pub enum Group {
     Server,
     /// What concerns the cluster.
     Cluster,
+    /// Operations on cuckoo filters.
+    Cuckoo,
+    /// Operations on top-k sketches.
+    TopK,
+    /// Operations on t-digests.
+    TDigest,
 }
 
 impl Group {
@@ -139,6 +145,9 @@ impl Group {
             Self::Json => "json",
             Self::Bloom => "bf",
             Self::CountMin => "cms",
+            Self::Cuckoo => "cf",
+            Self::TopK => "topk",
+            Self::TDigest => "tdigest",
             Self::Generic => "generic",
             Self::PubSub => "pubsub",
             Self::Transactions => "transactions",
@@ -164,6 +173,9 @@ impl Group {
             Self::Json => Some(Category::Json),
             Self::Bloom => Some(Category::Bloom),
             Self::CountMin => Some(Category::CountMin),
+            Self::Cuckoo => Some(Category::Cuckoo),
+            Self::TopK => Some(Category::TopK),
+            Self::TDigest => Some(Category::TDigest),
             Self::Generic => Some(Category::Keyspace),
             Self::Transactions => Some(Category::Transaction),
             Self::Scripting => Some(Category::Scripting),
@@ -225,11 +237,17 @@ pub enum Category {
     Bloom,
     /// Works on count-min sketches.
     CountMin,
+    /// Works on cuckoo filters.
+    Cuckoo,
+    /// Works on top-k sketches.
+    TopK,
+    /// Works on t-digests.
+    TDigest,
 }
 
 impl Category {
     /// Every category that has commands.
-    pub const ALL: [Self; 24] = [
+    pub const ALL: [Self; 27] = [
         Self::Keyspace,
         Self::Read,
         Self::Write,
@@ -254,6 +272,9 @@ impl Category {
         Self::Json,
         Self::Bloom,
         Self::CountMin,
+        Self::Cuckoo,
+        Self::TopK,
+        Self::TDigest,
     ];
 
     /// Its name, without the `@`.
@@ -283,6 +304,9 @@ impl Category {
             Self::Json => "json",
             Self::Bloom => "bloom",
             Self::CountMin => "cms",
+            Self::Cuckoo => "cuckoo",
+            Self::TopK => "topk",
+            Self::TDigest => "tdigest",
         }
     }
 }

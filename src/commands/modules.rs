@@ -43,7 +43,9 @@ impl Group {
     pub const fn module(self) -> Option<Module> {
         match self {
             Self::Json => Some(Module::JSON),
-            Self::Bloom | Self::CountMin => Some(Module::BLOOM),
+            Self::Bloom | Self::CountMin | Self::Cuckoo | Self::TopK | Self::TDigest => {
+                Some(Module::BLOOM)
+            }
             _ => None,
         }
     }

@@ -116,6 +116,7 @@ impl Replay<'_> {
             return Err(invalid("not an AOF file"));
         }
         let mut commands = Commands::new(0, 0, UNIT_BYTES_MAX);
+        commands.set_omissions(self.left_out.count > 0);
         while let bytes @ [_, ..] = input.fill_buf()? {
             let count = bytes.len();
             commands.feed(bytes);

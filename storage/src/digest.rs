@@ -108,7 +108,12 @@ impl View<'_> {
         let all = 0..u64::MAX;
         match header.kind {
             Kind::String => hash.bytes(&self.string(key)?.unwrap_or_default()),
-            Kind::Json | Kind::Bloom | Kind::CountMin => {
+            Kind::Json
+            | Kind::Bloom
+            | Kind::CountMin
+            | Kind::Cuckoo
+            | Kind::TopK
+            | Kind::TDigest => {
                 hash.bytes(&self.whole_blob(key, header.kind)?.unwrap_or_default());
             }
             Kind::List => self.list(key)?.for_each(all, |element| {

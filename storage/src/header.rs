@@ -37,11 +37,21 @@ pub enum Kind {
     Bloom,
     /// A count-min sketch, likewise.
     CountMin,
+    /// A cuckoo filter, as a blob.
+    Cuckoo,
+    /// A top-k sketch, as a blob.
+    TopK,
+    /// A t-digest, as a blob.
+    TDigest,
 }
 
 impl Kind {
+    /// How many of [`Kind::ALL`] exist below feature level 5.
+    #[doc(hidden)]
+    pub const BASE_COUNT: usize = 9;
+
     /// All there are.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 12] = [
         Self::String,
         Self::List,
         Self::Set,
@@ -51,11 +61,14 @@ impl Kind {
         Self::Json,
         Self::Bloom,
         Self::CountMin,
+        Self::Cuckoo,
+        Self::TopK,
+        Self::TDigest,
     ];
 
     /// Whether its values are bytes, inline or in chunks. The others are elements in pages.
     pub fn is_bytes(self) -> bool {
-        matches!(self, Self::String | Self::Json | Self::Bloom | Self::CountMin)
+        !matches!(self, Self::List | Self::Set | Self::SortedSet | Self::Hash | Self::Stream)
     }
 
     /// Redis's word for it, as `TYPE` answers.
@@ -70,6 +83,9 @@ impl Kind {
             Self::Json => "ReJSON-RL",
             Self::Bloom => "MBbloom--",
             Self::CountMin => "CMSk-TYPE",
+            Self::Cuckoo => "MBbloomCF",
+            Self::TopK => "TopK-TYPE",
+            Self::TDigest => "TDIS-TYPE",
         }
     }
 
@@ -379,7 +395,7 @@ mod tests {
         let home = |generation| Home { slot: 3, space: 70_000, generation };
         let all = Some(FieldDeadlines { first: Some(3), last: Some(4) });
         let none = Some(FieldDeadlines { first: None, last: None });
-        for (kind, encoding) in Kind::ALL.into_iter().zip(Encoding::ALL) {
+        for (kind, encoding) in Kind::ALL.into_iter().zip(Encoding::ALL.into_iter().cycle()) {
             let inline = if kind.is_bytes() { 3 } else { 0x6162 };
             for (deadline, fields, fence, body, size) in [
                 (None, None, 0, Body::Inline(10), inline),

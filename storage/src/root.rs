@@ -13,6 +13,8 @@ use crate::share::Share;
 const FORMAT_5: u8 = 5;
 /// The same with a share before all else. Versions that know no splits refuse it.
 const FORMAT_6: u8 = 6;
+/// Set in a key count if the count of a further type follows. Without keys of those types, the encoding is that of level 4.
+const MORE_KINDS: u64 = 1 << 63;
 
 /// Feature level of a store to which nothing has been applied.
 pub const FIRST_LEVEL: u32 = 1;
@@ -61,7 +63,11 @@ impl Space {
     /// Appends it as the root row has it.
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.id.to_be_bytes());
-        self.kinds.iter().for_each(|keys| out.extend_from_slice(&keys.to_be_bytes()));
+        let used = self.kinds.iter().rposition(|keys| *keys > 0).map_or(0, |last| last + 1);
+        for (number, keys) in (1..=used.max(Kind::BASE_COUNT)).zip(self.kinds) {
+            let flag = if (Kind::BASE_COUNT..used).contains(&number) { MORE_KINDS } else { 0 };
+            out.extend_from_slice(&(keys | flag).to_be_bytes());
+        }
         out.extend_from_slice(&self.deadlines.to_be_bytes());
         out.extend_from_slice(&self.field_deadlines.to_be_bytes());
         out.extend_from_slice(&self.deadline_sum.to_be_bytes());
@@ -70,8 +76,12 @@ impl Space {
     /// Reads that.
     pub fn decode(reader: &mut Reader<'_>) -> Result<Self> {
         let (id, mut kinds) = (reader.u32()?, [0; Kind::ALL.len()]);
-        for keys in &mut kinds {
-            *keys = reader.u64()?;
+        for (number, keys) in (1_usize..).zip(&mut kinds) {
+            let word = reader.u64()?;
+            *keys = word & !MORE_KINDS;
+            if number >= Kind::BASE_COUNT && word & MORE_KINDS == 0 {
+                break;
+            }
         }
         let (deadlines, field_deadlines) = (reader.u64()?, reader.u64()?);
         let deadline_sum = u128::from_be_bytes(reader.take()?);
@@ -284,6 +294,16 @@ mod tests {
             assert!(Root::decode(&bytes[..20]).is_err_and(|error| error.is_fault()));
         }
         assert!(Root::decode(&[1; 64]).is_err());
+    }
+
+    #[test]
+    fn only_keys_of_newer_types_extend_a_space() {
+        for (kind, size) in [(Kind::CountMin, 108), (Kind::Cuckoo, 116), (Kind::TDigest, 132)] {
+            let (mut space, mut bytes) = (Space { deadlines: 3, ..Space::default() }, Vec::new());
+            space.kinds[kind as usize] = 7;
+            space.encode(&mut bytes);
+            assert_eq!((bytes.len(), Space::decode(&mut Reader(&bytes))), (size, Ok(space)));
+        }
     }
 
     #[test]

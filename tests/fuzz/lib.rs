@@ -83,6 +83,9 @@ fn rdb(sandbox: &Sandbox, input: &[u8]) -> bool {
             session.run(&[b"PFCOUNT", b"key"]);
             session.run(&[b"BF.ADD", b"key", b"item"]);
             session.run(&[b"CMS.INCRBY", b"key", b"item", b"1"]);
+            session.run(&[b"CF.ADD", b"key", b"item"]);
+            session.run(&[b"TOPK.ADD", b"key", b"item"]);
+            session.run(&[b"TDIGEST.QUANTILE", b"key", b"0.5"]);
         }
         Ok(())
     });

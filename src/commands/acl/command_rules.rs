@@ -93,7 +93,14 @@ impl Target {
         let exists = |row: &&Command| !row.is_internal() && row.since_level <= level;
         let find = |name| crate::lookup_path(name).filter(exists).ok_or(RuleError::UnknownName);
         if let Some(name) = name.strip_prefix(b"@") {
-            return category(name).map(Self::Category).ok_or(RuleError::UnknownName);
+            return match category(name).ok_or(RuleError::UnknownName)? {
+                Category::Cuckoo | Category::TopK | Category::TDigest
+                    if level < COMPATIBILITY_LEVEL =>
+                {
+                    Err(RuleError::Level)
+                }
+                category => Ok(Self::Category(category)),
+            };
         }
         let Some(bar) = name.iter().rposition(|byte| *byte == b'|') else {
             return find(name).map(Self::Command);

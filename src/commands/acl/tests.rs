@@ -18,6 +18,17 @@ fn may(user: &User, line: &str) -> bool {
     user.check(crate::resolve(&request).unwrap(), &request).is_ok()
 }
 
+#[test]
+fn sketch_categories_apply_from_level_5() {
+    for (rule, line) in
+        [("+@cuckoo", "CF.ADD k a"), ("+@topk", "TOPK.LIST k"), ("+@tdigest", "TDIGEST.MIN k")]
+    {
+        let allowed = user(&format!("~k {rule}"));
+        assert!(may(&allowed, line) && !may(&allowed, "BF.ADD k a"), "{rule}");
+        assert!(allowed.with(&words(rule), Defaults { level: 4, ..Defaults::STORED }).is_err());
+    }
+}
+
 const RULES: &str = "on off nopass resetpass >a <a reset clearselectors allkeys resetkeys ~ ~a) ~a* %R~* %W~* \
     %R~a* %~a ~a\nb &* &c & resetchannels +@all -@all +@read -@string +get -get +get|A +get|a\nb +config \
     -config|set ( ) (+set ~b) (~a)\t+get) () skip-sanitize-payload";

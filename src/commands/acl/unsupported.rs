@@ -6,10 +6,10 @@
 //! Replicas decode stored rules with these lists and that of `pika/replaced.rs`, so
 //! adding a name requires a new feature level.
 
-const CATEGORIES: &str = "array cuckoo search tdigest timeseries topk";
+const CATEGORIES: &str = "array search timeseries";
 
 const COMMANDS: &str = "arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget \
-    armset arnext arop arring arscan arseek arset bf.load client|capa client|import-source cluster|bumpepoch \
+    armset arnext arop arring arscan arseek arset bf.load cf.compact cf.debug client|capa client|import-source cluster|bumpepoch \
     cluster|cancelslotmigrations cluster|count-failure-reports cluster|delslotsrange cluster|flushslot \
     cluster|flushslots cluster|getslotmigrations cluster|migrateslots cluster|migration cluster|saveconfig \
     cluster|set-config-epoch cluster|syncslots clusterscan commandlog delex delifeq digest host: hotkeys increx \
@@ -17,7 +17,7 @@ const COMMANDS: &str = "arcount ardel ardelrange arget argetrange argrep arinfo 
     vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim xackdel xcfgset xdelex xidmprecord xnack";
 
 /// The prefixes that Talus implements. Any other `prefix.name` is a command of a module that it lacks.
-const OWN_PREFIXES: &str = "bf cms json talus";
+const OWN_PREFIXES: &str = "bf cf cms json talus tdigest topk";
 
 /// Whether a lowercase `command`, `command|argument` or `@category` is one of them.
 pub(super) fn is_known(name: &[u8]) -> bool {

@@ -57,7 +57,9 @@ fn write_value(
             output.raw(&view.whole_blob(key, Kind::Json)?.unwrap_or_default());
             return Ok(());
         }
-        Kind::Bloom | Kind::CountMin => in_base64(&rdb::payload(view, key, header.kind)?),
+        Kind::Bloom | Kind::CountMin | Kind::Cuckoo | Kind::TopK | Kind::TDigest => {
+            in_base64(&rdb::payload(view, key, header.kind)?)
+        }
         kind => return write_elements(view, key, kind, output),
     };
     output.raw(value.to_string().as_bytes());

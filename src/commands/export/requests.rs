@@ -88,7 +88,7 @@ pub fn rebuild(view: &View<'_>, key: &[u8], header: &Header, out: &mut dyn Reque
             out.add(&[b"JSON.SET", key, b"$", &document]);
         }
         // No commands make a filter, or pending entries that were deleted.
-        Kind::Stream | Kind::Bloom | Kind::CountMin => {
+        Kind::Stream | Kind::Bloom | Kind::CountMin | Kind::Cuckoo | Kind::TopK | Kind::TDigest => {
             out.add(&[b"RESTORE", key, b"0", &rdb::payload(view, key, header.kind)?]);
         }
     }

@@ -78,7 +78,13 @@ impl MemoryUsage {
                 beside = stream.group_rows() * (ELEMENT_BYTES + GROUP_ROW_BYTES);
                 stream.for_each(range, |_, fields| add(size_of::<StreamId>() + fields.bytes()))?;
             }
-            Kind::String | Kind::Json | Kind::Bloom | Kind::CountMin => {}
+            Kind::String
+            | Kind::Json
+            | Kind::Bloom
+            | Kind::CountMin
+            | Kind::Cuckoo
+            | Kind::TopK
+            | Kind::TDigest => {}
         }
         Ok(bytes * len / samples.max(1) + beside)
     }

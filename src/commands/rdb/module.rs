@@ -1,11 +1,11 @@
 //! Values of modules: an id of the type, then numbers and strings, each behind a tag.
 
-use storage::View;
+use storage::{Kind, View};
 
 use super::input::{ELEMENT_BYTES, ELEMENT_STEPS, Input};
 use super::{Output, Value, score};
 use crate::modules::{Dumped, ModuleType};
-use crate::{Result, bloom, count_min, json};
+use crate::{Result, bloom, count_min, cuckoo, json, t_digest, top_k};
 
 pub const END: u64 = 0;
 pub const SIGNED: u64 = 1;
@@ -18,13 +18,22 @@ const LETTERS: &str = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz01234
 
 /// The nine letters of its name in six bits each, and its version in ten.
 fn id(of: &ModuleType) -> u64 {
-    let digits = of.kind.name().chars().filter_map(|letter| LETTERS.find(letter));
+    // Layouts that differ from the module's have their own names, so that neither server misreads the other's dumps.
+    let name = match of.kind {
+        Kind::Cuckoo => "Talus-CkF",
+        Kind::TopK => "Talus-TpK",
+        Kind::TDigest => "Talus-TDg",
+        kind => kind.name(),
+    };
+    let digits = name.chars().filter_map(|letter| LETTERS.find(letter));
     digits.fold(0, |id, digit| id << 6 | digit as u64) << 10 | of.version
 }
 
 /// The type that has an id, if it is built in.
 pub fn known(named: u64) -> Option<ModuleType> {
-    [json::TYPE, bloom::TYPE, count_min::TYPE].into_iter().find(|it| id(it) == named)
+    [json::TYPE, bloom::TYPE, count_min::TYPE, cuckoo::TYPE, top_k::TYPE, t_digest::TYPE]
+        .into_iter()
+        .find(|it| id(it) == named)
 }
 
 /// An id, for people.
@@ -59,7 +68,9 @@ pub fn write_parts(of: &ModuleType, parts: Vec<Dumped>, output: &mut Output<'_>)
 }
 
 pub(super) fn read(input: &mut Input<'_>) -> Option<Value> {
-    let of = known(input.length()?)?;
+    // Steps are calibrated from feature level 5, which also adds the newer types.
+    let kinds = if input.steps.is_calibrated() { Kind::ALL.len() } else { Kind::BASE_COUNT };
+    let of = known(input.length()?).filter(|of| (of.kind as usize) < kinds)?;
     let mut parts = Vec::new();
     loop {
         input.steps.spend(ELEMENT_STEPS).ok()?;

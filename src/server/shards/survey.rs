@@ -45,7 +45,10 @@ pub struct Held {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Counts {
     db: u32,
-    kinds: [u64; Kind::ALL.len()],
+    kinds: [u64; Kind::BASE_COUNT],
+    /// The types of feature level 5. Older versions neither send nor read this field.
+    #[serde(default)]
+    more_kinds: Vec<u64>,
     deadlines: u64,
     mean_deadline: Option<u64>,
     field_deadlines: u64,
@@ -67,7 +70,8 @@ impl Held {
             let DbStats { db, deadlines, mean_deadline, field_deadlines, .. } = *it;
             Counts {
                 db,
-                kinds: it.kinds.map(|(_, keys)| keys),
+                kinds: std::array::from_fn(|at| it.kinds[at].1),
+                more_kinds: it.kinds[Kind::BASE_COUNT..].iter().map(|(_, keys)| *keys).collect(),
                 deadlines,
                 mean_deadline,
                 field_deadlines,
@@ -86,9 +90,10 @@ impl Held {
     /// Its databases.
     pub fn dbs(&self) -> impl Iterator<Item = DbStats> {
         self.dbs.iter().map(|it| {
-            let Counts { db, kinds, deadlines, mean_deadline, field_deadlines } = *it;
-            let (keys, kinds) =
-                (kinds.iter().sum(), Kind::ALL.map(|kind| (kind, kinds[kind as usize])));
+            let Counts { db, deadlines, mean_deadline, field_deadlines, .. } = *it;
+            let mut counts = it.kinds.iter().chain(&it.more_kinds).copied();
+            let keys = counts.clone().sum();
+            let kinds = Kind::ALL.map(|kind| (kind, counts.next().unwrap_or(0)));
             DbStats { db, keys, kinds, deadlines, mean_deadline, field_deadlines }
         })
     }

@@ -30,6 +30,9 @@ const KEYS = [
   ["json", `JSON.SET % $ '{"a":[9007199254740993]}'`, "9007199254740993"],
   ["bloom", "BF.ADD % a", "Capacity"],
   ["sketch", "CMS.INITBYDIM % 20 3", "depth"],
+  ["cuckoo", "CF.ADD % a", "Bucket size"],
+  ["topk", "TOPK.RESERVE % 3", "decay"],
+  ["tdigest", "TDIGEST.CREATE %", "Observations"],
   ["visitors", "PFADD % a b c", "HyperLogLog of about 3"],
 ];
 

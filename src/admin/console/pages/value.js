@@ -90,6 +90,9 @@ export const TYPES = {
   },
   "MBbloom--": { label: "Bloom filter", columns: ["Field", "Value"], read: (key) => ["BF.INFO", key], page: facts },
   "CMSk-TYPE": { label: "Count-min sketch", columns: ["Field", "Value"], read: (key) => ["CMS.INFO", key], page: facts },
+  MBbloomCF: { label: "Cuckoo filter", columns: ["Field", "Value"], read: (key) => ["CF.INFO", key], page: facts },
+  "TopK-TYPE": { label: "Top-k sketch", columns: ["Field", "Value"], read: (key) => ["TOPK.INFO", key], page: facts },
+  "TDIS-TYPE": { label: "T-digest", columns: ["Field", "Value"], read: (key) => ["TDIGEST.INFO", key], page: facts },
 };
 
 const isBinary = (word) => word.replaceAll("\\\\", "").includes("\\x");

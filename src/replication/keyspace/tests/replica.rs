@@ -133,8 +133,9 @@ impl Replica {
         for (outcome, at) in outcomes.iter().zip(from..) {
             let expected = &history.outcomes[at];
             let entry = at + 1;
+            // An empty t-digest returns NaN, which is not equal to itself.
             assert!(
-                outcome == expected,
+                outcome == expected || format!("{outcome:?}") == format!("{expected:?}"),
                 "entry {entry} is answered\n{}\ninstead of\n{}",
                 brief(outcome),
                 brief(expected)
