@@ -1,5 +1,6 @@
 //! The commands that Redis writes to its AOF and sends to its replicas, as the requests that have their effects here.
 
+mod modules;
 mod translate;
 
 use std::io;
@@ -35,8 +36,10 @@ pub struct Commands {
     unit: Unit,
     is_in_transaction: bool,
     is_oversized: bool,
+    has_omissions: bool,
     unit_bytes_max: usize,
     databases: u32,
+    level: u32,
 }
 
 impl Commands {
@@ -57,14 +60,26 @@ impl Commands {
             unit,
             is_in_transaction: false,
             is_oversized: false,
+            has_omissions: false,
             unit_bytes_max,
             databases: databases::MAX,
+            level: talus_commands::feature_level(),
         }
     }
 
     /// Makes a write to a database that the target lacks an error.
     pub fn with_databases(self, databases: u32) -> Self {
         Self { databases, ..self }
+    }
+
+    /// Translates the following commands for a target at this feature level.
+    pub(crate) fn set_level(&mut self, level: u32) {
+        self.level = level;
+    }
+
+    /// Sets whether any data before the first command was skipped.
+    pub(crate) fn set_omissions(&mut self, has_omissions: bool) {
+        self.has_omissions = has_omissions;
     }
 
     /// Appends received bytes.
@@ -123,8 +138,14 @@ impl Commands {
                 return Err(format!("database {} is out of range: {why}", self.db));
             }
             _ => {
-                let requests = translate(request, &mut self.unit.unknown);
-                self.unit.requests.extend(requests.into_iter().map(|request| (self.db, request)));
+                let requests = translate(request, self.level, &mut self.unit.unknown);
+                for request in requests {
+                    match modules::unsupported(&request, self.has_omissions) {
+                        Some(description) => self.unit.unknown.push(description),
+                        None => self.unit.requests.push((self.db, request)),
+                    }
+                }
+                self.has_omissions |= !self.unit.unknown.is_empty();
             }
         }
         Ok(())

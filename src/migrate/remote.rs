@@ -34,6 +34,8 @@ pub struct Remote {
     weight: usize,
     large: Option<Large>,
     conflicts: Tally,
+    /// Whether the cluster accepts the streams of Redis 8, once that is known.
+    has_redis_8_streams: Option<bool>,
 }
 
 /// A value whose parts are coming.
@@ -48,7 +50,7 @@ enum Large {
 
 impl Target for Remote {
     fn put(&mut self, record: Record) -> io::Result<()> {
-        match record {
+        match self.adapt(record)? {
             Record::Omitted(_) => Ok(()),
             Record::Library(source) => self.library(&source),
             Record::Whole(key, value) => self.whole(key, &value),
@@ -72,7 +74,31 @@ impl Remote {
     /// The cluster at the other end of a new connection.
     pub fn new(connection: Connection, on_conflict: OnConflict) -> Self {
         let (batch, conflicts) = (Vec::new(), Tally::default());
-        Self { connection, on_conflict, db: 0, batch, weight: 0, large: None, conflicts }
+        Self {
+            connection,
+            on_conflict,
+            db: 0,
+            batch,
+            weight: 0,
+            large: None,
+            conflicts,
+            has_redis_8_streams: None,
+        }
+    }
+
+    /// Converts a stream for a cluster below feature level 5.
+    fn adapt(&mut self, record: Record) -> io::Result<Record> {
+        let Some(key) = record.key().filter(|_| record.has_redis_8_stream()) else {
+            return Ok(record);
+        };
+        if self.has_redis_8_streams.is_none() {
+            // Without parameters, this changes nothing. Unlike INFO, it needs only the permissions of a writer.
+            let reply = self.connection.try_ask(request!["XCFGSET", key.name])?;
+            let says =
+                |text: &str| matches!(&reply, Reply::Error(it) if it.to_string().contains(text));
+            self.has_redis_8_streams = Some(!says("unknown command") && !says("feature level"));
+        }
+        Ok(if self.has_redis_8_streams == Some(true) { record } else { record.into_portable() })
     }
 
     fn replaces(&self) -> bool {

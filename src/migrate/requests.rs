@@ -81,26 +81,21 @@ pub fn add(name: &Bytes, part: &Part) -> Vec<Request> {
         }
         Part::Consumer { group, name: consumer, pending } => {
             let claims = pending.iter().map(|&(id, (time, count))| {
-                request![
-                    "XCLAIM",
-                    name,
-                    group,
-                    consumer,
-                    "0",
-                    id,
-                    "TIME",
-                    time,
-                    "RETRYCOUNT",
-                    count,
-                    "FORCE",
-                    "JUSTID"
-                ]
+                let options = request!["TIME", time, "RETRYCOUNT", count, "FORCE", "JUSTID"];
+                [request!["XCLAIM", name, group, consumer, "0", id], options].concat()
             });
-            [request!["XGROUP", "CREATECONSUMER", name, group, consumer]]
-                .into_iter()
-                .chain(claims)
-                .collect()
+            let create = request!["XGROUP", "CREATECONSUMER", name, group, consumer];
+            [create].into_iter().chain(claims).collect()
         }
+        Part::Released { group, entries } => Vec::from_iter(entries.iter().map(|&(id, count)| {
+            request!["XNACK", name, group, "FAIL", "IDS", "1", id, "RETRYCOUNT", count, "FORCE"]
+        })),
+        Part::Idempotency { duration, capacity } => {
+            vec![request!["XCFGSET", name, "IDMP-DURATION", *duration, "IDMP-MAXSIZE", *capacity]]
+        }
+        Part::Producer { name: producer, iids } => Vec::from_iter(
+            iids.iter().map(|(iid, id)| request!["TALUS.XIDMPRECORD", name, producer, iid, *id]),
+        ),
     }
 }
 

@@ -78,15 +78,28 @@ fn newest() -> Vec<u8> {
 fn the_newest_forms_are_read_or_named() {
     let records = read(&newest()).unwrap();
     let left_out = Vec::from_iter(records.iter().filter_map(import::left_out));
-    let module = "\"m\" in db 0: the type TSDB-TYPE (version 6) is not known here";
+    let module = "\"m\" in db 0: the type TSDB-TYPE (version 6) is unsupported";
     assert!(left_out[0].starts_with("module data") && left_out[1].contains("only the metadata"));
-    assert_eq!(left_out[2..], ["\"a\" in db 0: arrays are not known here", module]);
+    assert_eq!(left_out[2..], ["\"a\" in db 0: arrays are unsupported", module]);
     let (mut store, _dir) = loaded(records);
     assert_eq!(say(&mut store, "PEXPIRETIME k"), "Integer(4398046511104)");
     assert!(
         say(&mut store, "HPEXPIRETIME h FIELDS 2 a b").contains("(4398046511105), Integer(-1)")
     );
-    assert!(say(&mut store, "XPENDING s g").contains("released"));
+    assert!(say(&mut store, "XPENDING s g - + 1").contains("Integer(-1), Integer(2)"));
+    assert!(say(&mut store, "XINFO STREAM s").contains("idmp-duration"));
+}
+
+#[test]
+fn values_of_foreign_modules_are_listed_as_unsupported() {
+    const ALPHABET: &str = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+    for name in ["MBbloomCF", "TopK-TYPE", "TDIS-TYPE", "trietype0", "vectorset"] {
+        let id = name.chars().fold(0_u64, |id, it| id * 64 + ALPHABET.find(it).unwrap() as u64);
+        let body: &[&[u8]] = &[b"\x07\x01m\x81", &(id << 10).to_be_bytes(), b"\x05\x01x\0"];
+        let records = read(&file("REDIS0012", body)).unwrap();
+        let expected = format!("\"m\" in db 0: the type {name} (version 0) is unsupported");
+        assert_eq!(Vec::from_iter(records.iter().filter_map(import::left_out)), [expected]);
+    }
 }
 
 #[test]

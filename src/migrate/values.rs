@@ -13,7 +13,7 @@ use super::dataset::Purpose;
 use super::pika::{self, Pika};
 use super::server::{self, Server, array, bytes, field, strange, strings, unsigned};
 use talus_base::clock::wall_clock_ms;
-use talus_commands::rdb::{Key, PART_WEIGHT, Part, Record, document_payload, portable};
+use talus_commands::rdb::{Key, PART_WEIGHT, Part, Record, document_payload, normalized};
 
 /// So many keys are asked for at once, and so many elements of each.
 const KEYS_AT_ONCE: usize = 64;
@@ -170,7 +170,10 @@ impl<S: Server> Values<S> {
     fn pages(&mut self, cursors: &mut [Cursor]) -> io::Result<Vec<Page>> {
         let replies = self.ask_each(cursors, Cursor::request)?;
         let page = |(cursor, reply): (&mut Cursor, Reply)| {
-            cursor.take(&reply).ok_or_else(|| refusal(&reply))
+            cursor.take(&reply).ok_or_else(|| match &reply {
+                Reply::Error(error) => error.to_string(),
+                _ => format!("unsupported value type {}", cursor.kind.escape_ascii()),
+            })
         };
         let mut pages: Vec<_> = cursors.iter_mut().zip(replies).map(page).collect();
         if self.tells_field_deadlines {
@@ -267,6 +270,38 @@ impl<S: Server> Values<S> {
             let Some(consumers) = array(&consumers) else { return Ok(None) };
             for consumer in consumers.iter().filter_map(|it| bytes(field(it, "name")?)) {
                 let Some(()) = self.pending(key, &name, &consumer, each)? else { return Ok(None) };
+            }
+            let pending = |of: &Reply| field(of, "pending").and_then(unsigned).unwrap_or(0);
+            if pending(group) > consumers.iter().map(pending).fold(0, u64::saturating_add) {
+                let Some(()) = self.released(key, &name, each)? else { return Ok(None) };
+            }
+        }
+        let default = storage::Idempotency::default();
+        if let Some(duration) = field(&info, "idmp-duration").and_then(unsigned)
+            && let Some(capacity) = field(&info, "idmp-maxsize").and_then(unsigned)
+            && (duration, capacity) != (default.duration, default.capacity)
+        {
+            give(key, Part::Idempotency { duration, capacity }, each)?;
+        }
+        Ok(Some(()))
+    }
+
+    /// Gives the pending entries without a consumer, which XPENDING reports with an idle time of -1.
+    fn released(&mut self, key: &Key, group: &Bytes, each: Each<'_>) -> io::Result<Option<()>> {
+        let mut next = Some(StreamId::MIN);
+        while let Some(from) = next.take() {
+            let reply =
+                self.server.try_ask(request!["XPENDING", key.name, group, from, "+", PAGE])?;
+            let Some(page) = array(&reply) else { return Ok(None) };
+            let mut entries = Vec::new();
+            for pending in page {
+                let Some([entry, _, idle, count]) = array(pending) else { return Ok(None) };
+                let Some((entry, count)) = id(entry).zip(unsigned(count)) else { return Ok(None) };
+                entries.extend((*idle == Reply::Integer(-1)).then_some((entry, count)));
+                next = entry.next().filter(|_| page.len() as u64 == PAGE);
+            }
+            if !entries.is_empty() {
+                give(key, Part::Released { group: group.clone(), entries }, each)?;
             }
         }
         Ok(Some(()))
@@ -369,7 +404,7 @@ fn give(key: &Key, part: Part, each: Each<'_>) -> io::Result<()> {
 }
 
 fn sound_dump(payload: Bytes) -> Option<Part> {
-    let payload = portable(&payload);
+    let payload = normalized(&payload);
     Part::decode(&payload).map(|_| Part::Dump(payload))
 }
 

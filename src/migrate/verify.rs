@@ -238,6 +238,10 @@ impl Digest {
             }),
             Part::Facts(facts) => self.in_order.update(&facts.last_id.bytes()),
             Part::Group { name, last_id, .. } => count(&mut self.groups, &[name, &last_id.bytes()]),
+            Part::Released { group, entries } => {
+                entries.iter().for_each(|(id, _)| count(&mut self.groups, &[group, &id.bytes()]));
+            }
+            Part::Idempotency { .. } | Part::Producer { .. } => {}
             Part::Consumer { group, name, pending } => {
                 pending
                     .iter()

@@ -44,7 +44,7 @@ impl Write for Restore {
             return Err(refuse("BUSYKEY Target key name already exists.").into());
         }
         let deadline = self.deadline(txn.clock())?;
-        let mut value = rdb::decode(&self.portable_payload(txn)?, txn.steps())?;
+        let mut value = rdb::decode(&self.normalized_payload(txn)?, txn.steps())?;
         value.remove_expired(txn.now());
         txn.delete(&self.key)?;
         store(txn, &self.key, &value)?;
@@ -61,7 +61,7 @@ impl Write for Restore {
 
 impl Restore {
     /// From feature level 5: charges the checksum, and converts a payload that needs it.
-    fn portable_payload(&self, txn: &Txn<'_>) -> Result<Bytes> {
+    fn normalized_payload(&self, txn: &Txn<'_>) -> Result<Bytes> {
         if txn.level() < COMPATIBILITY_LEVEL {
             return Ok(self.payload.clone());
         }
@@ -72,7 +72,7 @@ impl Restore {
             txn.steps().hold(2 * bytes)?;
             txn.steps().spend(3 * PAYLOAD_BYTE_STEPS * bytes)?;
         }
-        Ok(rdb::portable(&self.payload))
+        Ok(rdb::normalized(&self.payload))
     }
 
     fn option(&mut self, args: &mut Args<'_>) -> Result<(), ReplyError> {

@@ -2,7 +2,8 @@
 //! written in, and a checksum over both.
 //!
 //! What is written is the oldest form that holds the value, element by element, so that every Redis
-//! since 5 and every Valkey reads it; for streams it takes Redis 7. What is read is any form of any version: the packed ones have a
+//! since 5 and every Valkey reads it; for streams it takes Redis 7, or the version that added a feature in use.
+//! What is read is any form of any version: the packed ones have a
 //! file each.
 
 use std::collections::HashSet;
@@ -24,6 +25,7 @@ mod lzf;
 mod module;
 mod output;
 mod part;
+mod producers;
 mod reader;
 mod save;
 mod scanner;
@@ -34,7 +36,7 @@ mod value;
 mod ziplist;
 mod zipmap;
 
-pub use convert::{needs_conversion, portable};
+pub use convert::{needs_conversion, normalized, portable};
 pub(super) use crc64::update as update_checksum;
 use input::{Input, array, byte, take};
 pub use libraries::{dump_libraries, restore_libraries};
@@ -155,6 +157,10 @@ fn read(input: &mut Input<'_>) -> Option<Value> {
         STREAM_1 => Value::Stream(stream::read(input, Version::Redis5)?),
         STREAM_2 => Value::Stream(stream::read(input, Version::Redis7)?),
         STREAM_3 => Value::Stream(stream::read(input, Version::Redis7_2)?),
+        // Below feature level 5, these types are unknown.
+        STREAM_4 | STREAM_5 if !input.steps.is_calibrated() => return None,
+        STREAM_4 => Value::Stream(stream::read(input, Version::Redis8_6)?),
+        STREAM_5 => Value::Stream(stream::read(input, Version::Redis8_8)?),
         MODULE => module::read(input)?,
         _ => return None,
     })

@@ -7,7 +7,7 @@ use storage::Millis;
 
 use super::crc64::{self, crc64};
 use super::input::{ENCODED, INT8, INT16, INT32, LENGTH32, LENGTH64};
-use super::{HASH_METADATA, LIBRARY, STREAM_2};
+use super::{HASH_METADATA, LIBRARY, STREAM_2, STREAM_4, STREAM_5};
 use crate::Result;
 
 /// Of Redis 5.
@@ -16,6 +16,17 @@ pub const VERSION: u16 = 9;
 pub const VERSION_WITH_STREAMS: u16 = 10;
 /// Of Redis 7.4, the first that knows deadlines of fields.
 pub const VERSION_WITH_FIELD_DEADLINES: u16 = 12;
+
+/// The lowest RDB version that has a type.
+pub fn version_of(type_code: u8) -> u16 {
+    match type_code {
+        STREAM_5 => 14,
+        STREAM_4 => 13,
+        HASH_METADATA => VERSION_WITH_FIELD_DEADLINES,
+        STREAM_2 | LIBRARY => VERSION_WITH_STREAMS,
+        _ => VERSION,
+    }
+}
 
 /// Takes the pieces of something long, and breaks if it wants no more.
 pub type Sink<'s> = &'s mut dyn FnMut(&[u8]) -> ControlFlow<()>;
@@ -146,11 +157,7 @@ impl Output<'_> {
 
     /// The payload, with version and checksum.
     pub fn finish(mut self) -> Vec<u8> {
-        let version = match self.bytes.first() {
-            Some(&HASH_METADATA) => VERSION_WITH_FIELD_DEADLINES,
-            Some(&STREAM_2 | &LIBRARY) | None => VERSION_WITH_STREAMS,
-            _ => VERSION,
-        };
+        let version = self.bytes.first().copied().map_or(VERSION_WITH_STREAMS, version_of);
         self.bytes.extend_from_slice(&version.to_le_bytes());
         let checksum = crc64(&self.bytes);
         self.bytes.extend_from_slice(&checksum.to_le_bytes());

@@ -85,6 +85,21 @@ pub enum Part {
         name: Bytes,
         pending: Vec<(StreamId, (Millis, u64))>,
     },
+    /// Pending entries without a consumer, with their delivery counts.
+    Released {
+        group: Bytes,
+        entries: Vec<(StreamId, u64)>,
+    },
+    /// The settings of XCFGSET.
+    Idempotency {
+        duration: u64,
+        capacity: u64,
+    },
+    /// Idempotent IDs, with the entries that they have added.
+    Producer {
+        name: Bytes,
+        iids: Vec<(Bytes, StreamId)>,
+    },
 }
 
 pub(super) fn steps() -> Steps {
@@ -139,7 +154,9 @@ impl Part {
             }
             Self::Entries(entries) => entries.iter().flat_map(|(_, fields)| fields).map(one).sum(),
             Self::Consumer { pending, .. } => (pending.len() + 1) * ELEMENT_WEIGHT,
-            Self::Facts(_) | Self::Group { .. } => ELEMENT_WEIGHT,
+            Self::Released { entries, .. } => entries.len() * ELEMENT_WEIGHT,
+            Self::Producer { name, iids } => iids.iter().map(|(iid, _)| one(name) + one(iid)).sum(),
+            Self::Facts(_) | Self::Group { .. } | Self::Idempotency { .. } => ELEMENT_WEIGHT,
         }
     }
 
@@ -167,7 +184,13 @@ impl Part {
                 let pending = half(pending)?;
                 Some(Self::Consumer { group: group.clone(), name: name.clone(), pending })
             }
-            Self::Dump(_) | Self::Facts(_) | Self::Group { .. } => None,
+            Self::Released { group, entries } => {
+                Some(Self::Released { group: group.clone(), entries: half(entries)? })
+            }
+            Self::Producer { name, iids } => {
+                Some(Self::Producer { name: name.clone(), iids: half(iids)? })
+            }
+            Self::Dump(_) | Self::Facts(_) | Self::Group { .. } | Self::Idempotency { .. } => None,
         }
     }
 

@@ -190,7 +190,7 @@ impl<R: BufRead> File<'_, R> {
             STREAM_4 | STREAM_5 => self.stream(key, kind),
             ARRAY => {
                 self.scanner.skip_array()?;
-                (self.each)(Record::LeftOut(key, "arrays are not known here".into()))
+                (self.each)(Record::LeftOut(key, "arrays are unsupported".into()))
             }
             _ => Err(self.unknown(kind)),
         }
@@ -284,12 +284,12 @@ impl<R: BufRead> File<'_, R> {
                 self.entries(&key, count, nodes)?;
                 continue;
             }
-            self.scanner.stream_end(kind)?;
+            self.scanner.stream_end(kind, false)?;
             if count < all || self.scanner.kept.len() > PART_WEIGHT {
                 self.entries(&key, count, nodes)?;
                 return self.stream_end(key, kind);
             }
-            let payload = self.payload(kind.min(STREAM_3), |output| {
+            let payload = self.payload(kind, |output| {
                 output.length(count);
                 output.raw(&nodes);
             });
@@ -309,7 +309,9 @@ impl<R: BufRead> File<'_, R> {
         let version = match kind {
             STREAM_1 => Version::Redis5,
             STREAM_2 => Version::Redis7,
-            _ => Version::Redis7_2,
+            STREAM_3 => Version::Redis7_2,
+            STREAM_4 => Version::Redis8_6,
+            _ => Version::Redis8_8,
         };
         let end = stream::read_end(&mut Input::new(self.scanner.take(), &steps()), version);
         let (_, end) = end.ok_or_else(|| self.damaged(&key))?;
@@ -319,7 +321,7 @@ impl<R: BufRead> File<'_, R> {
 
     fn module(&mut self, key: Key) -> io::Result<()> {
         let id = self.scanner.length()?;
-        let unknown = format!("{} is not known here", module::describe(id));
+        let unknown = format!("{} is unsupported", module::describe(id));
         if module::known(id).is_none() {
             self.scanner.skip_module_items()?;
             return (self.each)(Record::LeftOut(key, unknown));

@@ -6,14 +6,16 @@
 //! ```
 //!
 //! Invariants
-//! * It has the lowest version that holds the data.
+//! * It has the lowest version that holds the data. The stream types of Redis 8.6 and 8.8 do not raise it: they are
+//!   found only after the header is sent, and Redis reads them under any version.
 //! * What is held does not grow with the number of keys, of elements, or with the length of a string. A value of a
 //!   module is held as a whole.
 
 use resp::{PIECE_BYTES, REDIS_VERSION};
 use storage::{Header, Kind, View};
 
-use super::output::{VERSION, VERSION_WITH_FIELD_DEADLINES, VERSION_WITH_STREAMS};
+use super::output::{VERSION, VERSION_WITH_FIELD_DEADLINES, VERSION_WITH_STREAMS, version_of};
+use super::stream::Version;
 use super::value::Source;
 use super::{HASH_2, HASH_METADATA, LIBRARY, Output, STRING, Sink, VERSION_MAX, crc64};
 use crate::Result;
@@ -101,7 +103,10 @@ fn write_key(
 
 /// What RESTORE takes for a string or a stream, piece by piece.
 pub fn stream_payload(view: &View<'_>, key: &[u8], header: &Header, sink: Sink<'_>) -> Result<()> {
-    let version = if header.kind == Kind::Stream { VERSION_WITH_STREAMS } else { VERSION };
+    let version = match header.kind {
+        Kind::Stream => version_of(Version::needed(view, key)? as u8),
+        _ => VERSION,
+    };
     Output::stream_with_checksum(sink, |output| {
         write_value(&Source { view, key, is_named: false }, header, Target::Redis, output)?;
         output.raw(&version.to_le_bytes());
@@ -120,6 +125,9 @@ fn write_value(
         Some(first) => write_hash(source, first, target, output),
         None if header.kind == Kind::String && header.size > PIECE_BYTES as u64 => {
             write_long_string(source, output)
+        }
+        None if header.kind == Kind::Stream && target == Target::Valkey => {
+            source.stream(Version::Redis7, output)
         }
         None => source.write(header.kind, output),
     }

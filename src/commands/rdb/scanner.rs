@@ -12,6 +12,7 @@ use bytes::Bytes;
 use super::input::{ENCODED, INT8, INT16, INT32, Input, LENGTH32, LENGTH64, LZF};
 use super::module::{BUFFER, DOUBLE, END, FLOAT, SIGNED, UNSIGNED};
 use super::part::{ELEMENT_WEIGHT, steps};
+use super::stream::RELEASED_CONSUMER;
 use super::{FOOTER_BYTES, Output, STREAM_1, STREAM_3, STREAM_4, STREAM_5, crc64};
 
 /// Beside the longest string, so much may be kept.
@@ -185,14 +186,18 @@ impl<R: BufRead> Scanner<R> {
         (0..count).try_for_each(|_| self.aside(element))
     }
 
-    /// What follows the entries of a stream of some kind. It is kept in a form no later than [`STREAM_3`].
-    pub fn stream_end(&mut self, kind: u8) -> io::Result<()> {
+    /// What follows the entries of a stream of some kind. With `downgrades`, it is kept as [`STREAM_3`] at most.
+    pub fn stream_end(&mut self, kind: u8, downgrades: bool) -> io::Result<()> {
         self.lengths(if kind == STREAM_1 { 3 } else { 8 })?;
-        self.each(|it| it.group(kind))?;
-        if kind >= STREAM_4 { self.aside(Self::producers) } else { Ok(()) }
+        self.each(|it| it.group(kind, downgrades))?;
+        match kind {
+            ..STREAM_4 => Ok(()),
+            _ if downgrades => self.aside(Self::producers),
+            _ => self.producers(),
+        }
     }
 
-    fn group(&mut self, kind: u8) -> io::Result<()> {
+    fn group(&mut self, kind: u8, downgrades: bool) -> io::Result<()> {
         self.string()?;
         self.lengths(if kind == STREAM_1 { 2 } else { 3 })?;
         self.each(|it| it.bytes(16 + 8).and_then(|()| it.lengths(1)))?;
@@ -202,18 +207,20 @@ impl<R: BufRead> Scanner<R> {
             self.bytes(if kind < STREAM_3 { 8 } else { 16 })?;
             self.each(|it| it.bytes(16))?;
         }
-        if kind == STREAM_5 {
+        if kind == STREAM_5 && downgrades {
             consumers += u64::from(self.released()?);
+        } else if kind == STREAM_5 {
+            self.each(|it| it.bytes(16))?;
         }
         self.kept.splice(at..at, written(|output| output.length(consumers)));
         Ok(())
     }
 
-    /// Entries that XNACK has left without a consumer, if there are any. Here every one has a consumer, so they get one.
+    /// Keeps the entries that XNACK has released as those of a consumer. Returns whether there are any.
     fn released(&mut self) -> io::Result<bool> {
         let count @ 1.. = self.aside(Self::length)? else { return Ok(false) };
         self.kept.extend(written(|output| {
-            output.string(b"released");
+            output.string(RELEASED_CONSUMER);
             output.millis(0);
             output.millis(u64::MAX);
             output.length(count);
@@ -225,8 +232,8 @@ impl<R: BufRead> Scanner<R> {
     fn producers(&mut self) -> io::Result<()> {
         self.lengths(2)?;
         self.each(|it| {
-            it.aside(Self::string)?;
-            it.each(|it| it.aside(|it| it.string().and_then(|()| it.lengths(2))))
+            it.string()?;
+            it.each(|it| it.string().and_then(|()| it.lengths(2)))
         })?;
         self.lengths(2)
     }

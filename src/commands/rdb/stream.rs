@@ -5,6 +5,8 @@
 //! entries | last id | first id | greatest deleted id | entries ever added
 //! groups | name, last id, entries read | pending | id 16, delivered 8, deliveries…
 //!                                      | consumers | name, seen 8, active 8, pending | id 16…
+//!                                      | since 8.8: released | id 16…
+//! since 8.6: idempotent producers
 //!
 //! listpack: entries, deleted ones, fields, name…, 0
 //!           flags, milliseconds and number after the first id, fields, name, value…, elements before this
@@ -18,13 +20,14 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use resp::number;
-use storage::{Consumer, Group, Millis, Pending, StreamFacts, StreamId, StreamMut};
+use storage::{Consumer, Group, Millis, Pending, StreamFacts, StreamId, StreamMut, View};
 
 use super::input::{Input, array};
 use super::listpack::{self, Listpack};
-use super::{Output, Part};
-use crate::Result;
+use super::producers::{self, Producers};
+use super::{Output, Part, STREAM_1, STREAM_2, STREAM_3, STREAM_4, STREAM_5};
 use crate::streams::Progress;
+use crate::{COMPATIBILITY_LEVEL, Result};
 
 /// What an entry's flags say.
 const DELETED: i64 = 1;
@@ -36,13 +39,34 @@ const NODE_ENTRIES: i64 = 100;
 const NODE_BYTES: usize = 4096;
 /// So many pending entries are held at a time, unless all that is written is.
 const PENDING_AT_ONCE: u64 = 1000;
+/// The consumer that gets the entries released by XNACK, where every pending entry needs one.
+pub const RELEASED_CONSUMER: &[u8] = b"released";
 
 /// The versions in which streams were ever written.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[repr(u8)]
 pub enum Version {
-    Redis5,
-    Redis7,
-    Redis7_2,
+    Redis5 = STREAM_1,
+    Redis7 = STREAM_2,
+    Redis7_2 = STREAM_3,
+    Redis8_6 = STREAM_4,
+    Redis8_8 = STREAM_5,
+}
+
+impl Version {
+    /// The oldest version that holds the released entries and the producers of a stream.
+    pub fn needed(view: &View<'_>, key: &[u8]) -> Result<Self> {
+        if view.level() < COMPATIBILITY_LEVEL {
+            return Ok(Self::Redis7);
+        }
+        let stream = view.stream(key)?;
+        for group in stream.groups()? {
+            if stream.released_count(&group)? > 0 {
+                return Ok(Self::Redis8_8);
+            }
+        }
+        Ok(if stream.idempotency()?.is_some() { Self::Redis8_6 } else { Self::Redis7 })
+    }
 }
 
 /// A stream outside of the store.
@@ -53,6 +77,7 @@ pub struct StreamValue {
     groups: Vec<GroupValue>,
     /// Whether it is known how much groups have read.
     has_counted: bool,
+    producers: Producers,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -61,6 +86,8 @@ struct GroupValue {
     last_id: StreamId,
     entries_read: Option<u64>,
     consumers: Vec<ConsumerValue>,
+    /// Pending entries without a consumer and their delivery counts, in the order of their release.
+    released: Vec<(StreamId, u64)>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -92,10 +119,12 @@ pub fn read_end(input: &mut Input<'_>, version: Version) -> Option<(u64, StreamV
     }
     let groups = input.each(|input| group(input, version))?;
     let has_counted = version >= Version::Redis7;
-    Some((len, StreamValue { entries: Vec::new(), facts, groups, has_counted }))
+    let producers =
+        if version < Version::Redis8_6 { Producers::default() } else { Producers::read(input)? };
+    Some((len, StreamValue { entries: Vec::new(), facts, groups, has_counted, producers }))
 }
 
-fn id(input: &mut Input<'_>) -> Option<StreamId> {
+pub fn id(input: &mut Input<'_>) -> Option<StreamId> {
     Some(StreamId { ms: input.length()?, seq: input.length()? })
 }
 
@@ -156,8 +185,14 @@ fn group(input: &mut Input<'_>, version: Version) -> Option<GroupValue> {
     for _ in 0..input.length()? {
         consumers.push(consumer(input, version, &mut pending)?);
     }
+    let mut released = Vec::new();
+    if version >= Version::Redis8_8 {
+        for id in input.each(|input| array(&mut input.rest).map(StreamId::of))? {
+            released.push((id, pending.remove(&id)?.1));
+        }
+    }
     let entries_read = Some(entries_read).filter(|read| *read != u64::MAX);
-    pending.is_empty().then_some(GroupValue { name, last_id, entries_read, consumers })
+    pending.is_empty().then_some(GroupValue { name, last_id, entries_read, consumers, released })
 }
 
 /// Reads a consumer, who takes what it has out of what is pending.
@@ -192,12 +227,16 @@ impl StreamValue {
     /// The parts that follow its entries.
     pub fn into_end(self) -> Vec<Part> {
         let mut parts = vec![Part::Facts(self.facts)];
-        for GroupValue { name: group, last_id, entries_read, consumers } in self.groups {
+        for GroupValue { name: group, last_id, entries_read, consumers, released } in self.groups {
             parts.push(Part::Group { name: group.clone(), last_id, entries_read });
             for ConsumerValue { name, pending, .. } in consumers {
                 parts.push(Part::Consumer { group: group.clone(), name, pending });
             }
+            if !released.is_empty() {
+                parts.push(Part::Released { group, entries: released });
+            }
         }
+        parts.extend(self.producers.into_parts());
         parts
     }
 
@@ -205,10 +244,10 @@ impl StreamValue {
     pub fn restore(&self, mut stream: StreamMut<'_, '_>) -> Result<()> {
         stream.fill(&self.entries, self.facts)?;
         let progress = Progress::of(&stream.read())?;
-        for GroupValue { name, last_id, entries_read, consumers } in &self.groups {
+        for GroupValue { name, last_id, entries_read, consumers, released } in &self.groups {
             let made_up = || progress.added_up_to(*last_id);
             let entries_read = if self.has_counted { *entries_read } else { made_up() };
-            let group = stream.create_group(name, *last_id, entries_read)?;
+            let mut group = stream.create_group(name, *last_id, entries_read)?;
             let mut all_pending = Vec::with_capacity(consumers.len());
             for ConsumerValue { name, seen, active, pending } in consumers {
                 let mut consumer = stream.create_consumer(&group, name)?;
@@ -217,8 +256,9 @@ impl StreamValue {
                 all_pending.push((consumer, &pending[..]));
             }
             stream.fill_pending(&group, &all_pending)?;
+            released.iter().try_for_each(|(id, count)| stream.release(&mut group, *id, *count))?;
         }
-        Ok(())
+        self.producers.restore(&mut stream)
     }
 }
 
@@ -267,8 +307,9 @@ impl Node {
     }
 }
 
-/// Writes a stream.
-pub fn write(stream: &storage::Stream<'_>, output: &mut Output) -> Result<()> {
+/// Writes a stream in the format of Redis 7.0 or later.
+pub fn write(view: &View<'_>, key: &[u8], version: Version, output: &mut Output) -> Result<()> {
+    let stream = &view.stream(key)?;
     output.counted(|output| write_nodes(stream, output))?;
     output.length(stream.len());
     let StreamFacts { last_id, max_deleted_id, added } = stream.facts();
@@ -279,7 +320,8 @@ pub fn write(stream: &storage::Stream<'_>, output: &mut Output) -> Result<()> {
     output.length(added);
     let groups = stream.groups()?;
     output.length(groups.len() as u64);
-    groups.iter().try_for_each(|group| write_group(stream, group, output))
+    groups.iter().try_for_each(|group| write_group(stream, group, version, output))?;
+    if version < Version::Redis8_6 { Ok(()) } else { producers::write(stream, view.now(), output) }
 }
 
 /// Returns how many they are.
@@ -297,7 +339,12 @@ fn write_nodes(stream: &storage::Stream<'_>, output: &mut Output<'_>) -> Result<
     Ok(nodes)
 }
 
-fn write_group(stream: &storage::Stream<'_>, group: &Group, output: &mut Output) -> Result<()> {
+fn write_group(
+    stream: &storage::Stream<'_>,
+    group: &Group,
+    version: Version,
+    output: &mut Output,
+) -> Result<()> {
     output.string(&group.name);
     let read = group.entries_read.unwrap_or(u64::MAX);
     [group.last_id.ms, group.last_id.seq, read].into_iter().for_each(|it| output.length(it));
@@ -306,11 +353,34 @@ fn write_group(stream: &storage::Stream<'_>, group: &Group, output: &mut Output)
         output.length(pending.deliveries);
     })?;
     let consumers = stream.consumers(group)?;
-    output.length(consumers.len() as u64);
+    let released = stream.released_count(group)?;
+    let adds_consumer = released > 0 && version < Version::Redis8_8;
+    output.length(consumers.len() as u64 + u64::from(adds_consumer));
     for consumer in &consumers {
         output.string(&consumer.name);
         output.millis(consumer.seen);
+        if version >= Version::Redis7_2 {
+            output.millis(consumer.active.unwrap_or(Millis::MAX));
+        }
         write_pending(stream, group, Some(consumer), output, |_, _| ())?;
+    }
+    if adds_consumer {
+        let mut name = RELEASED_CONSUMER.to_vec();
+        while stream.consumer(group, &name)?.is_some() {
+            name.push(b'_');
+        }
+        output.string(&name);
+        output.millis(0);
+        if version >= Version::Redis7_2 {
+            output.millis(Millis::MAX);
+        }
+    }
+    if adds_consumer || version >= Version::Redis8_8 {
+        output.length(released);
+        stream.for_each_released(group, |id| {
+            output.raw(&id.bytes());
+            output.flow()
+        })?;
     }
     Ok(())
 }

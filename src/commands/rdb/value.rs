@@ -4,9 +4,10 @@ use std::collections::HashMap;
 
 use storage::{Kind, View};
 
-use super::{HASH, HASH_METADATA, LIST, MODULE, SET, SORTED_SET, STREAM_2, STRING};
+use super::stream::Version;
+use super::{HASH, HASH_METADATA, LIST, MODULE, SET, SORTED_SET, STRING};
 use super::{Output, module, stream};
-use crate::{Result, bloom, count_min, json};
+use crate::{Result, bloom, count_min, cuckoo, json, t_digest, top_k};
 
 /// What DUMP answers for a key of that kind.
 pub fn payload(view: &View<'_>, key: &[u8], kind: Kind) -> Result<Vec<u8>> {
@@ -34,12 +35,15 @@ impl Source<'_> {
             Kind::Json => of_module(&json::TYPE),
             Kind::Bloom => of_module(&bloom::TYPE),
             Kind::CountMin => of_module(&count_min::TYPE),
+            Kind::Cuckoo => of_module(&cuckoo::TYPE),
+            Kind::TopK => of_module(&top_k::TYPE),
+            Kind::TDigest => of_module(&t_digest::TYPE),
             Kind::String => self.string(output),
             Kind::List => self.list(output),
             Kind::Set => self.set(output),
             Kind::SortedSet => self.sorted_set(output),
             Kind::Hash => self.hash(output),
-            Kind::Stream => self.stream(output),
+            Kind::Stream => self.stream(Version::needed(self.view, self.key)?, output),
         }
     }
 
@@ -89,9 +93,10 @@ impl Source<'_> {
         })?)
     }
 
-    fn stream(&self, output: &mut Output<'_>) -> Result<()> {
-        self.begin(STREAM_2, output);
-        stream::write(&self.view.stream(self.key)?, output)
+    /// Writes a stream in a given format.
+    pub fn stream(&self, version: Version, output: &mut Output<'_>) -> Result<()> {
+        self.begin(version as u8, output);
+        stream::write(self.view, self.key, version, output)
     }
 
     fn hash(&self, output: &mut Output<'_>) -> Result<()> {

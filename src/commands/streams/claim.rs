@@ -66,11 +66,12 @@ impl<'c, 't, 's> Claimant<'c, 't, 's> {
             return Ok(Outcome::Deleted);
         }
         let now = self.consumer.seen;
-        if old.is_some_and(|old| now.saturating_sub(old.delivered) < terms.min_idle) {
+        let owned = old.filter(|old| !old.is_released);
+        if owned.is_some_and(|old| now.saturating_sub(old.delivered) < terms.min_idle) {
             return Ok(Outcome::Left);
         }
         let before = old.map_or(1, |old| old.deliveries);
-        let counted = before.saturating_add(u64::from(!terms.just_id));
+        let counted = if terms.just_id { before } else { self.deferred.incremented(before) };
         let delivery = (terms.delivered, terms.deliveries.unwrap_or(counted));
         self.deferred.set(self.stream, (&self.group, &self.consumer), id, Some(delivery))?;
         self.consumer.active = Some(now);

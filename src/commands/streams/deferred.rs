@@ -2,10 +2,12 @@
 
 use storage::{Consumer, Group, Millis, StreamId, StreamMut, Txn};
 
-use crate::Result;
+use crate::{COMPATIBILITY_LEVEL, Result};
 
 /// How many changes are collected at most.
 const CHANGES_MAX: u64 = 4096;
+/// The delivery count that `XNACK FATAL` sets. From feature level 5, counting stops there.
+pub(super) const DELIVERIES_MAX: u64 = i64::MAX.cast_unsigned();
 
 /// Changes for one consumer that have not been written yet, with ascending IDs.
 pub(super) struct Deferred {
@@ -13,13 +15,21 @@ pub(super) struct Deferred {
     removed: Vec<StreamId>,
     last: Option<StreamId>,
     capacity: usize,
+    deliveries_max: u64,
 }
 
 impl Deferred {
     /// Below feature level 5, each change is written at once.
     pub fn new(txn: &Txn<'_>) -> Self {
         let capacity = txn.steps().rate(1, CHANGES_MAX) as usize;
-        Self { delivered: Vec::new(), removed: Vec::new(), last: None, capacity }
+        let deliveries_max =
+            if txn.level() < COMPATIBILITY_LEVEL { u64::MAX } else { DELIVERIES_MAX };
+        Self { delivered: Vec::new(), removed: Vec::new(), last: None, capacity, deliveries_max }
+    }
+
+    /// The delivery count after one more delivery.
+    pub fn incremented(&self, deliveries: u64) -> u64 {
+        deliveries.saturating_add(1).min(self.deliveries_max)
     }
 
     /// Whether [`Deferred::flush`] must precede reading or changing this entry.

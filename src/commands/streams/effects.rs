@@ -5,7 +5,10 @@ use resp::Reply;
 use storage::{Group, Stream, StreamId};
 
 use super::add::XAdd;
+use super::delex::{DELETED, Delete, NOT_FOUND};
 use super::read::Options;
+use super::references::{Policy, first_unreferenced};
+use super::trim::XTrim;
 use super::{groups, ids};
 use crate::effects::{Done, Effects};
 use crate::export::Requests;
@@ -14,15 +17,62 @@ use crate::{Args, Parse, Result};
 /// XADD: with the id that it has given.
 pub fn added(done: &Done<'_>, out: &mut Effects) -> Result<()> {
     let Reply::Bulk(id) = done.reply else { return Ok(()) };
-    let XAdd { fields, .. } = XAdd::parse(&mut arguments(done))?;
+    let XAdd { fields, trim, .. } = XAdd::parse(&mut arguments(done))?;
+    // A duplicate has only been counted.
+    if !done.has_event("xadd") {
+        return Ok(());
+    }
     let fields = fields.iter().map(|word| &word[..]);
     out.add(&Vec::from_iter([&b"XADD"[..], done.key(), id].into_iter().chain(fields)));
-    if done.has_event("xtrim") { trimmed(done, out) } else { Ok(()) }
+    let trim = trim.filter(|_| done.has_event("xtrim"));
+    trim.map_or(Ok(()), |trim| exact_trim(done, trim.policy, out))
 }
 
-/// XTRIM: to the length that is left.
+/// XTRIM
 pub fn trimmed(done: &Done<'_>, out: &mut Effects) -> Result<()> {
-    out.add(&[b"XTRIM", done.key(), b"MAXLEN", done.last().size.to_string().as_bytes()]);
+    exact_trim(done, XTrim::parse(&mut arguments(done))?.trim.policy, out)
+}
+
+/// A trim that leaves the same entries, however a server divides them into nodes.
+fn exact_trim(done: &Done<'_>, policy: Policy, out: &mut Effects) -> Result<()> {
+    let (key, length) = (done.key(), done.last().size.to_string());
+    match policy {
+        Policy::KeepRef => out.add(&[b"XTRIM", key, b"MAXLEN", length.as_bytes()]),
+        Policy::DelRef => out.add(&[b"XTRIM", key, b"MAXLEN", length.as_bytes(), b"DELREF"]),
+        Policy::Acked => match first_unreferenced(&done.view.stream(key)?)? {
+            Some(id) => out.add(&[b"XTRIM", key, b"MINID", id.to_string().as_bytes(), b"ACKED"]),
+            None => out.add(&[b"XTRIM", key, b"MAXLEN", b"0", b"ACKED"]),
+        },
+    }
+    Ok(())
+}
+
+/// XDELEX and XACKDEL: as XACK and XDEL, which every Redis version has.
+pub fn deleted(done: &Done<'_>, out: &mut Effects) -> Result<()> {
+    let Delete { group, options, .. } = Delete::parse(&mut arguments(done))?;
+    let (options, Reply::Array(results)) = (options?, done.reply) else { return Ok(()) };
+    let (mut acked, mut removed) = (Vec::<&[u8]>::new(), Vec::<&[u8]>::new());
+    for (id, result) in options.ids.iter().zip(results) {
+        if group.is_none() || *result != Reply::Integer(NOT_FOUND) {
+            acked.push(id);
+        }
+        if *result == Reply::Integer(DELETED) {
+            removed.push(id);
+        }
+    }
+    let key = &done.key()[..];
+    let names: Vec<Bytes> = match options.policy {
+        Policy::DelRef => done.view.stream(key)?.groups()?.into_iter().map(|it| it.name).collect(),
+        Policy::KeepRef | Policy::Acked => group.into_iter().collect(),
+    };
+    let bytes: usize = acked.iter().map(|id| id.len() + size_of::<&[u8]>()).sum();
+    for name in &names {
+        done.view.steps().reserve(bytes as u64)?;
+        out.add(&[&[&b"XACK"[..], key, &name[..]][..], &acked[..]].concat());
+    }
+    if done.has_event("xdel") {
+        out.add(&[&[&b"XDEL"[..], key][..], &removed[..]].concat());
+    }
     Ok(())
 }
 

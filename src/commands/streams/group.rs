@@ -6,7 +6,7 @@ use storage::{Stream, StreamId, StreamMut, Txn};
 
 use super::{groups, ids};
 use crate::errors::refuse;
-use crate::{Args, Parse, Result, Write};
+use crate::{Args, COMPATIBILITY_LEVEL, Parse, Result, Write};
 
 /// The names of a stream and a group.
 struct Names {
@@ -68,6 +68,12 @@ impl Position {
         Ok(Self { id, entries_read })
     }
 
+    /// From feature level 5, a group cannot have read more entries than were ever added.
+    fn entries_read(&self, stream: &Stream<'_>, level: u32) -> Option<u64> {
+        let most = if level < COMPATIBILITY_LEVEL { u64::MAX } else { stream.facts().added };
+        self.entries_read.map(|read| read.min(most))
+    }
+
     fn id(
         &self,
         stream: &Stream<'_>,
@@ -95,6 +101,7 @@ impl Parse for Create {
 impl Write for Create {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
         let Names { key, group } = &self.names;
+        let level = txn.level();
         let mut stream = txn.stream(key)?;
         if !stream.read().exists() && !self.creates {
             return Err(no_stream().into());
@@ -104,7 +111,8 @@ impl Write for Create {
             return Err(refuse("BUSYGROUP Consumer Group name already exists").into());
         }
         stream.create()?;
-        stream.create_group(group, last_id, self.position.entries_read)?;
+        let entries_read = self.position.entries_read(&stream.read(), level);
+        stream.create_group(group, last_id, entries_read)?;
         Ok(Reply::OK)
     }
 }
@@ -123,11 +131,12 @@ impl Parse for SetId {
 
 impl Write for SetId {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
+        let level = txn.level();
         let mut stream = self.names.stream(txn)?;
         let group = stream.read().group(&self.names.group)?;
         let mut group = group.ok_or_else(|| self.names.missing())?;
         group.last_id = self.position.id(&stream.read(), ids::id_or_end)?;
-        group.entries_read = self.position.entries_read;
+        group.entries_read = self.position.entries_read(&stream.read(), level);
         stream.put_group(&group)?;
         Ok(Reply::OK)
     }

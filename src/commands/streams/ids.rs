@@ -38,7 +38,24 @@ pub(super) fn id_or_end(word: &[u8], seq: u64) -> Result<StreamId, ReplyError> {
 
 /// All other arguments as ids.
 pub(super) fn all(args: &mut Args<'_>) -> Result<Vec<StreamId>, ReplyError> {
-    args.rest().iter().map(|word| id(word, 0)).collect()
+    each(args.rest())
+}
+
+/// Each word as an ID.
+pub(super) fn each(words: &[Bytes]) -> Result<Vec<StreamId>, ReplyError> {
+    words.iter().map(|word| id(word, 0)).collect()
+}
+
+/// Reads `numids` and that many words, with the command's own error texts.
+pub(super) fn counted(
+    args: &mut Args<'_>,
+    not_positive: &'static str,
+    too_few: &'static str,
+) -> Result<Vec<Bytes>, ReplyError> {
+    match args.number_or::<usize>(ReplyError::NotPositive) {
+        Ok(count @ 1..) => args.take(count).map_err(|_| refuse(too_few)),
+        _ => Err(refuse(not_positive)),
+    }
 }
 
 /// The first id of an interval, which does not belong to it behind a `(`.

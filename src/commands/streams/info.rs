@@ -8,7 +8,7 @@ use storage::{Consumer, Group, Millis, Pending, Stream, StreamId, View};
 
 use super::progress::Progress;
 use super::{groups, ids, pending};
-use crate::{Args, Parse, Read, Result};
+use crate::{Args, COMPATIBILITY_LEVEL, Parse, Read, Result};
 
 /// How many entries and pending ones FULL shows unless told otherwise.
 const COUNT: u64 = 10;
@@ -95,7 +95,7 @@ impl Read for Groups {
                 ("pending", number(stream.pending_count(&group, None)?)),
                 ("last-delivered-id", ids::reply(group.last_id)),
                 ("entries-read", number_or_null(group.entries_read.map(u64::cast_signed))),
-                ("lag", number_or_null(progress.lag(&group))),
+                ("lag", number_or_null(progress.lag(&group, view.level()))),
             ]))
         });
         Ok(Reply::Array(groups.collect::<Result<_>>()?))
@@ -131,7 +131,7 @@ impl Parse for About {
 impl Read for About {
     fn read(&self, view: &View<'_>) -> Result<Reply> {
         let stream = stream(view, &self.key)?;
-        let mut about = facts(&stream, view.limits().stream_node())?;
+        let mut about = facts(&stream, view)?;
         match self.full.clone()? {
             None => {
                 about.push(("groups", number(stream.group_count()?)));
@@ -139,7 +139,7 @@ impl Read for About {
                 about.push(("last-entry", entry(&stream, stream.last_id()?)?));
             }
             Some(count) => {
-                let full = Full::new(stream, count)?;
+                let full = Full::new(stream, count, view.level())?;
                 about.push(("entries", full.entries()?));
                 about.push(("groups", full.groups()?));
             }
@@ -153,8 +153,8 @@ impl Read for About {
             let _ = out.reply(&self.read(view)?);
             return Ok(());
         };
-        let facts = facts(&stream, view.limits().stream_node())?;
-        let full = Full::new(stream, count)?;
+        let facts = facts(&stream, view)?;
+        let full = Full::new(stream, count, view.level())?;
         give_map(&facts, 2, out);
         full.give_entries(out)?;
         full.give_groups(out)
@@ -163,9 +163,9 @@ impl Read for About {
 
 /// What Redis tells of every stream. Its radix tree has a key for each node of entries, which is as many here as
 /// there would be at least.
-fn facts(stream: &Stream<'_>, node: u64) -> Result<Vec<Fact>> {
-    let (facts, keys) = (stream.facts(), stream.len().div_ceil(node));
-    Ok(vec![
+fn facts(stream: &Stream<'_>, view: &View<'_>) -> Result<Vec<Fact>> {
+    let (facts, keys) = (stream.facts(), stream.len().div_ceil(view.limits().stream_node()));
+    let mut all = vec![
         ("length", number(stream.len())),
         ("radix-tree-keys", number(keys)),
         ("radix-tree-nodes", number(keys + 1)),
@@ -173,7 +173,22 @@ fn facts(stream: &Stream<'_>, node: u64) -> Result<Vec<Fact>> {
         ("max-deleted-entry-id", ids::reply(facts.max_deleted_id)),
         ("entries-added", number(facts.added)),
         ("recorded-first-entry-id", ids::reply(stream.first_id()?.unwrap_or_default())),
-    ])
+    ];
+    // Only a stream that uses idempotency has these fields, so clients that expect a fixed reply keep working.
+    if view.level() >= COMPATIBILITY_LEVEL
+        && let Some(state) = stream.idempotency()?
+    {
+        let horizon = state.horizon(view.clock());
+        all.extend([
+            ("idmp-duration", number(state.duration)),
+            ("idmp-maxsize", number(state.capacity)),
+            ("pids-tracked", Reply::count(stream.producers(horizon)?.len())),
+            ("iids-tracked", number(stream.iid_count(horizon)?)),
+            ("iids-added", number(state.added)),
+            ("iids-duplicates", number(state.duplicates)),
+        ]);
+    }
+    Ok(all)
 }
 
 fn entry(stream: &Stream<'_>, id: Option<StreamId>) -> Result<Reply> {
@@ -186,12 +201,13 @@ struct Full<'v> {
     stream: Stream<'v>,
     progress: Progress,
     count: u64,
+    level: u32,
 }
 
 impl<'v> Full<'v> {
-    fn new(stream: Stream<'v>, count: u64) -> Result<Self> {
+    fn new(stream: Stream<'v>, count: u64, level: u32) -> Result<Self> {
         let count = if count == 0 { u64::MAX } else { count };
-        Ok(Self { progress: Progress::of(&stream)?, stream, count })
+        Ok(Self { progress: Progress::of(&stream)?, stream, count, level })
     }
 }
 
@@ -231,14 +247,18 @@ impl Full<'_> {
     }
 
     /// What is told of a group before what it has yet to acknowledge, and its consumers.
-    fn about_group(&self, group: &Group) -> Result<[Fact; 5]> {
-        Ok([
+    fn about_group(&self, group: &Group) -> Result<Vec<Fact>> {
+        let mut facts = vec![
             ("name", Reply::Bulk(group.name.clone())),
             ("last-delivered-id", ids::reply(group.last_id)),
             ("entries-read", number_or_null(group.entries_read.map(u64::cast_signed))),
-            ("lag", number_or_null(self.progress.lag(group))),
+            ("lag", number_or_null(self.progress.lag(group, self.level))),
             ("pel-count", number(self.stream.pending_count(group, None)?)),
-        ])
+        ];
+        if group.is_indexed() {
+            facts.push(("nacked-count", number(self.stream.released_count(group)?)));
+        }
+        Ok(facts)
     }
 
     fn group(&self, group: &Group) -> Result<Reply> {
@@ -318,7 +338,7 @@ impl Full<'_> {
 }
 
 fn described(pending: Pending, has_name: bool) -> Reply {
-    let Pending { id, consumer, delivered, deliveries } = pending;
+    let Pending { id, consumer, delivered, deliveries, .. } = pending;
     let name = Some(Reply::Bulk(consumer)).filter(|_| has_name);
     let facts = [Some(ids::reply(id)), name, Some(number(delivered)), Some(number(deliveries))];
     Reply::Array(facts.into_iter().flatten().collect())

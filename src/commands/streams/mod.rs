@@ -3,27 +3,37 @@
 mod ack;
 mod add;
 mod claim;
+mod claimable;
 mod deferred;
 mod del;
+mod delex;
 pub(super) mod effects;
 mod group;
 mod groups;
+mod idempotency;
 mod ids;
 mod info;
 mod len;
+mod nack;
 mod pending;
 mod progress;
 mod range;
 mod read;
 mod readgroup;
+mod references;
 mod setid;
 mod trim;
 
 use ack::XAck;
 use add::XAdd;
 use claim::{XAutoClaim, XClaim};
+use claimable::Claimable;
 use del::XDel;
+use delex::Delete;
+pub use idempotency::content_iid;
+use idempotency::{Record, XCfgSet};
 use len::XLen;
+use nack::XNack;
 use pending::XPending;
 pub(super) use progress::Progress;
 use range::{XRange, XRevRange};
@@ -35,19 +45,20 @@ use trim::XTrim;
 use super::command::{Command, at_least, exactly};
 use super::hints::Group;
 use super::introspection::Help;
-use super::key_specs;
+use super::{COMPATIBILITY_LEVEL, key_specs};
 
 const N_IDS: &str = "O(M*log(N)) where N is the number of entries, and M of the ids given";
 const RANGE: &str = "O(log(N)+M) where N is the number of entries, and M of those returned";
 const TRIM: &str = "O(log(N)+M) where N is the number of entries, and M of those removed";
 const UNSTABLE: &[&str] = &["nondeterministic_output"];
 
-const XADD_SYNTAX: &str = "key [NOMKSTREAM] [{MAXLEN | MINID} [= | ~] threshold [LIMIT count:integer]] \
+const XADD_SYNTAX: &str = "key [NOMKSTREAM] [KEEPREF | DELREF | ACKED] \
+     [IDMPAUTO pid | {IDMP pid iid}] [{MAXLEN | MINID} [= | ~] threshold [LIMIT count:integer]] \
      {* | id} {field value}...";
 const XREAD_SYNTAX: &str =
     "[COUNT count:integer] [BLOCK milliseconds:integer] {STREAMS key... id...}";
 const XREADGROUP_SYNTAX: &str = "{GROUP group consumer} [COUNT count:integer] \
-     [BLOCK milliseconds:integer] [NOACK] {STREAMS key... id...}";
+     [BLOCK milliseconds:integer] [CLAIM min-idle-time] [NOACK] {STREAMS key... id...}";
 const XCLAIM_SYNTAX: &str = "key group consumer min-idle-time id... [IDLE ms] \
      [TIME unix-time-milliseconds] [RETRYCOUNT count:integer] [FORCE] [JUSTID] [LASTID lastid]";
 
@@ -60,6 +71,16 @@ pub(super) static TABLE: &[Command] = &Command::family(
             "Acknowledges entries delivered to a consumer group.",
             "key group id...",
         ),
+        Command::write::<Delete>("xackdel", at_least(6), key_specs::CHANGE_AND_REMOVE_FROM)
+            .fast()
+            .no_event()
+            .since_level(COMPATIBILITY_LEVEL)
+            .docs(
+                "8.2.0",
+                N_IDS,
+                "Acknowledges entries for a consumer group and deletes them.",
+                "key group [KEEPREF | DELREF | ACKED] {IDS numids:integer id...}",
+            ),
         Command::write::<XAdd>("xadd", at_least(5), key_specs::CHANGE)
             .denies_oom()
             .fast()
@@ -80,6 +101,16 @@ pub(super) static TABLE: &[Command] = &Command::family(
                 "Scans for idle pending entries and assigns them to a consumer.",
                 "key group consumer min-idle-time start [COUNT count:integer] [JUSTID]",
             ),
+        Command::write::<XCfgSet>("xcfgset", at_least(2), key_specs::CHANGE)
+            .fast()
+            .no_event()
+            .since_level(COMPATIBILITY_LEVEL)
+            .docs(
+                "8.6.0",
+                "O(N) where N is the number of idempotent IDs",
+                "Sets how long and how many idempotent IDs a stream remembers.",
+                "key [IDMP-DURATION duration:integer] [IDMP-MAXSIZE maxsize:integer]",
+            ),
         Command::write::<XClaim>("xclaim", at_least(6), key_specs::CHANGE)
             .fast()
             .tips(UNSTABLE)
@@ -95,12 +126,44 @@ pub(super) static TABLE: &[Command] = &Command::family(
             "Removes entries, and counts them.",
             "key id...",
         ),
+        Command::write::<Delete>("xdelex", at_least(5), key_specs::REMOVE_FROM)
+            .fast()
+            .no_event()
+            .since_level(COMPATIBILITY_LEVEL)
+            .docs(
+                "8.2.0",
+                N_IDS,
+                "Deletes entries, with a policy for those that consumer groups refer to.",
+                "key [KEEPREF | DELREF | ACKED] {IDS numids:integer id...}",
+            ),
         Command::container("xgroup", XGROUP).docs(
             "5.0.0",
             "Depends on subcommand.",
             "Manages consumer groups.",
             "",
         ),
+        Command::write::<Record<true>>("xidmprecord", exactly(5), key_specs::CHANGE)
+            .denies_oom()
+            .fast()
+            .no_event()
+            .since_level(COMPATIBILITY_LEVEL)
+            .docs(
+                "8.6.2",
+                "O(log(N)) where N is the number of idempotent IDs",
+                "Assigns an idempotent ID to an existing entry.",
+                "key pid iid id",
+            ),
+        Command::write::<Record<false>>("talus.xidmprecord", exactly(5), key_specs::CHANGE)
+            .denies_oom()
+            .fast()
+            .no_event()
+            .since_level(COMPATIBILITY_LEVEL)
+            .docs(
+                "8.6.2",
+                "O(log(N)) where N is the number of idempotent IDs",
+                "Records or replaces an idempotent ID for an import, even if its entry was deleted.",
+                "key pid iid id",
+            ),
         Command::container("xinfo", XINFO).docs(
             "5.0.0",
             "Depends on subcommand.",
@@ -113,6 +176,16 @@ pub(super) static TABLE: &[Command] = &Command::family(
             "Counts the entries.",
             "key",
         ),
+        Command::write::<XNack>("xnack", at_least(7), key_specs::CHANGE)
+            .fast()
+            .no_event()
+            .since_level(COMPATIBILITY_LEVEL)
+            .docs(
+                "8.8.0",
+                N_IDS,
+                "Releases pending entries, so that any consumer of the group can claim them.",
+                "key group {SILENT | FAIL | FATAL} {IDS numids:integer id...} [RETRYCOUNT count:integer] [FORCE]",
+            ),
         Command::read::<XPending>("xpending", at_least(3), key_specs::READ).tips(UNSTABLE).docs(
             "5.0.0",
             "O(log(N)+M) where N is the number of entries not acknowledged, and M of those \
@@ -126,6 +199,15 @@ pub(super) static TABLE: &[Command] = &Command::family(
             "Returns the entries between two ids.",
             "key start end [COUNT count:integer]",
         ),
+        Command::read::<Claimable>("talus.claimable", exactly(4), key_specs::LOOK)
+            .internal()
+            .since_level(COMPATIBILITY_LEVEL)
+            .docs(
+                "8.4.0",
+                "O(log(N))",
+                "Returns the milliseconds until XREADGROUP can claim a pending entry.",
+                "key group min-idle-time",
+            ),
         Command::read::<Position>("talus.position", exactly(3), key_specs::LOOK).internal().docs(
             "7.2.0",
             "O(log(N))",
@@ -166,7 +248,7 @@ pub(super) static TABLE: &[Command] = &Command::family(
             "5.0.0",
             TRIM,
             "Removes entries from the beginning, and counts them.",
-            "key {MAXLEN | MINID} [= | ~] threshold [LIMIT count:integer]",
+            "key {MAXLEN | MINID} [= | ~] threshold [LIMIT count:integer] [KEEPREF | DELREF | ACKED]",
         ),
     ],
 );

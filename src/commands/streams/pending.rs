@@ -79,7 +79,7 @@ impl Part {
             if pending.id > self.last {
                 return ControlFlow::Break(());
             }
-            if idle < self.min_idle {
+            if idle < self.min_idle && !pending.is_released {
                 return ControlFlow::Continue(());
             }
             f(described(pending, idle))?;
@@ -115,9 +115,10 @@ pub(super) fn each(
 }
 
 fn described(pending: Pending, idle: Millis) -> Reply {
-    let Pending { id, consumer, deliveries, .. } = pending;
+    let Pending { id, consumer, deliveries, is_released, .. } = pending;
+    let idle = if is_released { Reply::Integer(-1) } else { Reply::count(idle) };
     let deliveries = Reply::Integer(deliveries.cast_signed());
-    Reply::Array(vec![ids::reply(id), Reply::Bulk(consumer), Reply::count(idle), deliveries])
+    Reply::Array(vec![ids::reply(id), Reply::Bulk(consumer), idle, deliveries])
 }
 
 impl Read for XPending {

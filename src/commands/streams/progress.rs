@@ -6,7 +6,7 @@
 
 use storage::{Group, Stream, StreamFacts, StreamId};
 
-use crate::Result;
+use crate::{COMPATIBILITY_LEVEL, Result};
 
 /// What a stream tells about the place of an id in it.
 pub(crate) struct Progress {
@@ -47,7 +47,12 @@ impl Progress {
     }
 
     /// How many entries a group has yet to read.
-    pub fn lag(&self, group: &Group) -> Option<i64> {
+    pub fn lag(&self, group: &Group, level: u32) -> Option<i64> {
+        // The counter also includes entries that were removed before the group could read them.
+        let is_before_all = group.last_id.max(self.facts.max_deleted_id) < self.first;
+        if level >= COMPATIBILITY_LEVEL && (self.len == 0 || is_before_all) {
+            return Some(self.len.cast_signed());
+        }
         let followed = group.entries_read.filter(|_| !self.has_gaps_from(group.last_id));
         let read = match self.facts.added {
             0 => Some(0),

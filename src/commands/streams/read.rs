@@ -19,6 +19,8 @@ pub(super) struct Options {
     timeout_ms: Option<u64>,
     pub group: Option<(Bytes, Bytes)>,
     pub is_acknowledged: bool,
+    /// With CLAIM: pending entries that have been idle for this many milliseconds are delivered first.
+    pub min_idle: Option<u64>,
     /// Keys, each with the id after which to begin.
     pub streams: Vec<(Bytes, Bytes)>,
 }
@@ -38,6 +40,12 @@ impl Options {
             } else if args.keyword("NOACK") {
                 check_group("NOACK", has_group)?;
                 options.is_acknowledged = true;
+            } else if args.has_new_options() && args.keyword_with_value("CLAIM") {
+                check_group("CLAIM", has_group)?;
+                let invalid = refuse("ERR min-idle-time is not an integer or out of range");
+                let negative = |_| refuse("ERR min-idle-time must be a positive integer");
+                options.min_idle =
+                    Some(u64::try_from(args.integer_or(invalid)?).map_err(negative)?);
             } else {
                 return Err(ReplyError::Syntax);
             }

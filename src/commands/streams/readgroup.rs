@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use resp::{Reply, ReplyError};
-use storage::{Consumer, Fields, Group, StreamId, StreamMut, Txn, View};
+use storage::{Consumer, Fields, Group, Millis, StreamId, StreamMut, Txn, View};
 
 use super::deferred::Deferred;
 use super::progress::Progress;
@@ -13,7 +13,8 @@ use super::{groups, ids};
 use crate::errors::refuse;
 use crate::{Args, Block, Parse, Result, Wait, Want, Write};
 
-/// XREADGROUP GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]
+/// XREADGROUP GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK]
+/// STREAMS key [key ...] id [id ...]
 pub(super) struct XReadGroup {
     group: Bytes,
     consumer: Bytes,
@@ -66,7 +67,14 @@ impl XReadGroup {
         let mut group = groups::find(&stream.read(), key, &self.group)?;
         let mut consumer = groups::asking(&mut stream, &group, &self.consumer, now)?;
         let entries = match wanted {
-            Wanted::New => self.read_new(&mut stream, &mut group, &mut consumer)?,
+            Wanted::New => {
+                let mut entries = self.claim(&mut stream, &mut group, &mut consumer, &deferred)?;
+                let count = self.count() - entries.len() as u64;
+                if count > 0 {
+                    entries.extend(self.read_new(&mut stream, &mut group, &mut consumer, count)?);
+                }
+                Some(entries).filter(|entries| !entries.is_empty())
+            }
             Wanted::Own(after) => {
                 Some(self.read_own(&mut stream, &group, &consumer, *after, deferred)?)
             }
@@ -75,17 +83,54 @@ impl XReadGroup {
         Ok(entries.map(Reply::Array))
     }
 
+    /// Takes over the entries that CLAIM asks for, longest idle first. They stay pending even with NOACK.
+    fn claim(
+        &self,
+        stream: &mut StreamMut<'_, '_>,
+        group: &mut Group,
+        consumer: &mut Consumer,
+        deferred: &Deferred,
+    ) -> Result<Vec<Reply>> {
+        let (now, mut entries) = (consumer.seen, Vec::new());
+        let Some(min_idle) = self.options.min_idle else { return Ok(entries) };
+        stream.ensure_idle_index(group)?;
+        let Some(until) = now.checked_sub(min_idle) else { return Ok(entries) };
+        let idle = stream.read().longest_idle(group, until, self.count())?;
+        for pending in idle {
+            let (id, deliveries) = (pending.id, pending.deliveries);
+            stream.put_pending(group, consumer, id, (now, deferred.incremented(deliveries)))?;
+            entries.push(self.entry(
+                id,
+                stream.read().get(id)?,
+                now - pending.delivered,
+                deliveries,
+            ));
+            consumer.active = Some(now);
+        }
+        Ok(entries)
+    }
+
+    /// With CLAIM, an entry also has its idle time and the number of its earlier deliveries.
+    fn entry(&self, id: StreamId, fields: Option<Fields>, idle: Millis, deliveries: u64) -> Reply {
+        let mut entry = ids::entry(id, fields);
+        if let (Some(_), Reply::Array(parts)) = (self.options.min_idle, &mut entry) {
+            parts.extend([idle, deliveries].map(|number| Reply::Integer(number.cast_signed())));
+        }
+        entry
+    }
+
     fn read_new(
         &self,
         stream: &mut StreamMut<'_, '_>,
         group: &mut Group,
         consumer: &mut Consumer,
-    ) -> Result<Option<Vec<Reply>>> {
-        let new = self.undelivered(stream, group)?;
+        count: u64,
+    ) -> Result<Vec<Reply>> {
+        let new = Self::undelivered(stream, group, count)?;
         let progress = Progress::of(&stream.read())?;
         let ids: Vec<StreamId> = new.iter().map(|(id, _)| *id).collect();
         if ids.is_empty() {
-            return Ok(None);
+            return Ok(Vec::new());
         }
         ids.iter().for_each(|id| progress.advance(group, *id));
         stream.put_group(group)?;
@@ -93,19 +138,19 @@ impl XReadGroup {
             stream.deliver(group, consumer, &ids, consumer.seen)?;
             consumer.active = Some(consumer.seen);
         }
-        Ok(Some(new.into_iter().map(|(id, fields)| ids::entry(id, Some(fields))).collect()))
+        Ok(new.into_iter().map(|(id, fields)| self.entry(id, Some(fields), 0, 0)).collect())
     }
 
     /// The entries after the last one that the group has got.
     fn undelivered(
-        &self,
         stream: &StreamMut<'_, '_>,
         group: &Group,
+        count: u64,
     ) -> Result<Vec<(StreamId, Fields)>> {
         let (stream, mut new) = (stream.read(), Vec::new());
         let Some(next) = group.last_id.next() else { return Ok(new) };
         let from = stream.before(next)?;
-        stream.for_each(from..from.saturating_add(self.count()), |id, fields| {
+        stream.for_each(from..from.saturating_add(count), |id, fields| {
             new.push((id, fields));
             ControlFlow::Continue(())
         })?;
@@ -126,7 +171,7 @@ impl XReadGroup {
         for pending in own {
             let fields = stream.read().get(pending.id)?;
             if fields.is_some() {
-                let delivery = (consumer.seen, pending.deliveries.saturating_add(1));
+                let delivery = (consumer.seen, deferred.incremented(pending.deliveries));
                 deferred.set(stream, (group, consumer), pending.id, Some(delivery))?;
             }
             entries.push(ids::entry(pending.id, fields));

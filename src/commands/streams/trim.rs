@@ -10,6 +10,7 @@ use resp::{Reply, ReplyError};
 use storage::{StreamId, StreamMut, Txn};
 
 use super::ids;
+use super::references::{Policy, is_referenced, read_by_all};
 use crate::errors::refuse;
 use crate::{Args, Parse, Result, Write};
 
@@ -24,6 +25,7 @@ pub(super) struct Trim {
     is_rough: bool,
     /// Not more entries than that; 0 is any number.
     limit: Option<u64>,
+    pub policy: Policy,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,6 +42,7 @@ pub(super) struct Options {
     threshold: Option<Threshold>,
     is_rough: bool,
     limit: Option<u64>,
+    policy: Option<Policy>,
 }
 
 impl Options {
@@ -54,7 +57,7 @@ impl Options {
         } else if args.keyword_with_value("LIMIT") {
             self.limit = Some(not_negative(args, "LIMIT")?);
         } else {
-            return Ok(false);
+            return Ok(Policy::read(&mut self.policy, args));
         }
         Ok(true)
     }
@@ -74,12 +77,13 @@ impl Options {
 
     /// What the options come to, if there is a threshold; without one nothing is trimmed, unless it `must_be`.
     pub fn finish(self, must_be: bool) -> Result<Option<Trim>, ReplyError> {
-        let Self { threshold, is_rough, limit } = self;
+        let Self { threshold, is_rough, limit, policy } = self;
+        let policy = policy.unwrap_or_default();
         let wrong = match (threshold, limit) {
             (None, Some(1..)) => "LIMIT cannot be used without specifying a trimming strategy",
             (None, _) if must_be => "XTRIM must be called with a trimming strategy",
             (_, Some(_)) if !is_rough => "LIMIT cannot be used without the special ~ option",
-            _ => return Ok(threshold.map(|threshold| Trim { threshold, is_rough, limit })),
+            _ => return Ok(threshold.map(|threshold| Trim { threshold, is_rough, limit, policy })),
         };
         Err(refuse(format!("ERR syntax error, {wrong}")))
     }
@@ -99,17 +103,64 @@ impl Trim {
             Threshold::Id(id) => now.before(id)?,
         };
         let gone = now.facts().added.saturating_sub(now.len());
-        let count =
-            if self.is_rough { self.whole(surplus, now.len(), gone, node) } else { surplus };
+        let count = match self.policy {
+            Policy::KeepRef if self.is_rough => self.whole(surplus, now.len(), gone, node),
+            _ => self.limited(surplus, node),
+        };
         drop(now);
+        match self.policy {
+            Policy::Acked if count > 0 => return self.remove_acked(stream, surplus, gone, node),
+            Policy::DelRef if count > 0 => remove_references(stream, count, node)?,
+            _ => {}
+        }
         stream.trim(count)?;
         Ok(count)
     }
 
+    /// How many of the surplus entries one request may remove.
+    fn limited(&self, surplus: u64, node: u64) -> u64 {
+        let limit = self.limit.unwrap_or(NODES_AT_ONCE * node);
+        if self.is_rough && limit > 0 { surplus.min(limit) } else { surplus }
+    }
+
+    /// Removes surplus entries that no group refers to, skipping the others.
+    fn remove_acked(
+        &self,
+        stream: &mut StreamMut<'_, '_>,
+        surplus: u64,
+        gone: u64,
+        node: u64,
+    ) -> Result<u64> {
+        let (groups, facts) = (stream.read().groups()?, stream.read().facts());
+        let is_by_length = matches!(self.threshold, Threshold::Length(_));
+        let read = read_by_all(&stream.read(), &groups)?;
+        let end = if is_by_length { read } else { read.min(surplus) };
+        let (most, mut seen, mut removed) = (self.limited(surplus, node), 0_u64, 0_u64);
+        while seen < end && removed < most {
+            let size = (node - (gone % node + seen) % node).min(end - seen);
+            let ids = stream.read().ids(seen - removed..seen - removed + size)?;
+            let mut acked = Vec::new();
+            for id in ids {
+                if removed + (acked.len() as u64) < most
+                    && !is_referenced(&stream.read(), &groups, id)?
+                {
+                    acked.push(id);
+                }
+            }
+            // As in Redis, the search ends with the first node that is larger than the remaining surplus.
+            seen = if is_by_length && size > surplus - removed { end } else { seen + size };
+            removed += stream.remove_all(&acked)?;
+        }
+        if removed > 0 {
+            // Trimming does not count toward the greatest deleted ID.
+            stream.set_facts(facts);
+        }
+        Ok(removed)
+    }
+
     /// How many of the entries that are too many are whole nodes, of `len` there are after `gone` others.
     fn whole(&self, surplus: u64, len: u64, gone: u64, node: u64) -> u64 {
-        let limit = self.limit.unwrap_or(NODES_AT_ONCE * node);
-        let most = if limit == 0 { surplus } else { surplus.min(limit) };
+        let most = self.limited(surplus, node);
         if most == len {
             // The last node is whole, however short it is.
             return len;
@@ -119,10 +170,20 @@ impl Trim {
     }
 }
 
-/// XTRIM key MAXLEN | MINID [= | ~] threshold [LIMIT count]
+/// Removes the first `count` entries from all pending entries lists, a node at a time.
+fn remove_references(stream: &mut StreamMut<'_, '_>, count: u64, node: u64) -> Result<()> {
+    let groups = stream.read().groups()?;
+    for from in (0..count).step_by(node as usize) {
+        let ids = stream.read().ids(from..count.min(from + node))?;
+        groups.iter().try_for_each(|group| stream.remove_all_pending(group, &ids).map(drop))?;
+    }
+    Ok(())
+}
+
+/// XTRIM key MAXLEN | MINID [= | ~] threshold [LIMIT count] [KEEPREF | DELREF | ACKED]
 pub(super) struct XTrim {
     key: Bytes,
-    trim: Trim,
+    pub trim: Trim,
 }
 
 impl Parse for XTrim {
@@ -148,7 +209,8 @@ mod tests {
     #[test]
     fn whole_nodes_go() {
         let gone = |surplus, len, gone, limit| {
-            let trim = Trim { threshold: Threshold::Length(0), is_rough: true, limit };
+            let (threshold, policy) = (Threshold::Length(0), Policy::KeepRef);
+            let trim = Trim { threshold, is_rough: true, limit, policy };
             trim.whole(surplus, len, gone, 100)
         };
         assert_eq!(gone(99, 1000, 0, None), 0);

@@ -18,6 +18,7 @@ use crate::commands::{Commands, Unit, unknown};
 use crate::requests::{self, BATCH_WEIGHT, InPlace};
 use crate::{Endpoint, Stream, about, import, invalid};
 use talus_base::clock;
+use talus_commands::COMPATIBILITY_LEVEL;
 use talus_commands::rdb::{self, Record};
 
 /// How the RDB reader reports a value above its limit.
@@ -105,11 +106,13 @@ impl<'f> Follower<'f> {
         self.history = replication_id;
         let limits = (node.limits)();
         let mut commands = Commands::new(offset, db, limits.unit_bytes).with_databases(databases);
+        commands.set_omissions(self.committed().left_out.count > 0);
         self.input = Some(input);
         while let Some(input) = &mut self.input {
             input.get_mut().acknowledge(offset)?;
             let bytes = input.fill_buf()?;
             let count = bytes.len();
+            commands.set_level((node.limits)().level);
             commands.feed(bytes);
             input.consume(count);
             let taken = self.take_units(&mut commands);
@@ -204,6 +207,7 @@ impl<'f> Follower<'f> {
             .has(&record)
         {
             true => import::within(record, databases)
+                .map(|it| if limits.level < COMPATIBILITY_LEVEL { it.into_portable() } else { it })
                 .map_or(Ok(()), |record| self.push(waiting(&mut in_place, &record))),
             false => self.push(stray(&record)),
         });

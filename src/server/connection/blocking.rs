@@ -29,6 +29,9 @@ const KEY_BYTES: usize = 2048;
 const KEYS_MAX: usize = 10_000;
 /// So often it is tried to tell the other nodes that a wait is over.
 const LEAVES_MAX: usize = 10;
+/// The shortest and the longest pause between two checks for entries that `XREADGROUP CLAIM` can take.
+const CLAIM_PAUSE_MIN: Duration = Duration::from_millis(10);
+const CLAIM_PAUSE_MAX: Duration = Duration::from_millis(200);
 
 /// One wait of a client.
 struct Sleeper<'s> {
@@ -36,6 +39,8 @@ struct Sleeper<'s> {
     deadline: Option<Instant>,
     /// From when it has found nothing.
     blocked: Option<Waiting<'s>>,
+    /// For `XREADGROUP CLAIM`: the database, and the reads that report when an entry can be claimed.
+    probes: Option<(u32, Vec<Vec<Bytes>>)>,
 }
 
 impl Connection {
@@ -53,7 +58,8 @@ impl Connection {
         let time = Some(Duration::from_millis(wait.timeout_ms)).filter(|time| !time.is_zero());
         let deadline = time.and_then(|time| Instant::now().checked_add(time));
         let place = server.observers.waiters.enter(query.db, &wait);
-        let sleeper = Sleeper { place, deadline, blocked: None };
+        let probes = command.claim_probes(&query.request).map(|probes| (query.db, probes));
+        let sleeper = Sleeper { place, deadline, blocked: None, probes };
         let reply = match wait.want {
             Want::Entry => self.read_when_there(&server, sleeper, query, &wait).await?,
             _ => Some(self.take_when_there(&server, sleeper, query).await?),
@@ -77,7 +83,7 @@ impl Connection {
 
     async fn take_when_there<'s>(
         &mut self,
-        server: &'s Server,
+        server: &'s Arc<Server>,
         mut sleeper: Sleeper<'s>,
         query: Query,
     ) -> io::Result<Reply> {
@@ -145,14 +151,20 @@ impl Connection {
     /// Returns when it is worth asking again; or the answer, if the wait is over.
     async fn sleep<'s>(
         &mut self,
-        server: &'s Server,
-        Sleeper { place, deadline, blocked }: &mut Sleeper<'s>,
+        server: &'s Arc<Server>,
+        Sleeper { place, deadline, blocked, probes }: &mut Sleeper<'s>,
         writes: bool,
     ) -> io::Result<Option<Reply>> {
         let blocked = blocked
             .get_or_insert_with(|| server.blocked.enter(self.client.id(), deadline.is_some()));
         let woken = async {
-            place.woken().await;
+            match probes {
+                Some((db, probes)) => tokio::select! {
+                    () = place.woken() => {}
+                    () = Box::pin(claimable(server, *db, probes)) => {}
+                },
+                None => place.woken().await,
+            }
             server.pause.wait(writes).await;
         };
         let late = sleep_until(deadline.unwrap_or_else(Instant::now));
@@ -184,6 +196,20 @@ impl Connection {
                 let _ = timeout(TURN_MAX, read::barrier(&replica)).await;
             }
             let _ = timeout(TURN_MAX, waiters.served(&keys)).await;
+        }
+    }
+}
+
+/// Returns when a pending entry can be claimed. It only reads, so a waiting client adds nothing to the log.
+async fn claimable(server: &Arc<Server>, db: u32, probes: &[Vec<Bytes>]) {
+    let mut pause = CLAIM_PAUSE_MIN;
+    while !pause.is_zero() {
+        tokio::time::sleep(pause.max(CLAIM_PAUSE_MIN)).await;
+        pause = CLAIM_PAUSE_MAX;
+        for reply in read::own(server, db, probes.to_vec()).await {
+            if let Reply::Integer(left) = reply {
+                pause = pause.min(Duration::from_millis(left.unsigned_abs()));
+            }
         }
     }
 }

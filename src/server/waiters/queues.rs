@@ -74,6 +74,11 @@ impl Queues {
         self.dbs.values().map(Keys::len).sum()
     }
 
+    pub fn group_key_count(&self) -> usize {
+        let keys = self.dbs.values().flat_map(|keys| keys.values());
+        keys.filter(|queues| queues.keys().any(|want| matches!(want, Want::Delivery(..)))).count()
+    }
+
     /// A client of this node may have to wait.
     pub fn expect(&mut self, id: u64, wake: Arc<Notify>) {
         self.own.insert(id, wake);

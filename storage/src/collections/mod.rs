@@ -51,7 +51,9 @@ pub(crate) use page::{PAGE_BYTES, common_prefix};
 pub(crate) use recent::RecentPages;
 pub use set::{Set, SetMut};
 pub use sorted_set::{SortedSet, SortedSetMut};
-pub use stream::{Consumer, Fields, Group, Pending, Stream, StreamFacts, StreamId, StreamMut};
+pub use stream::{
+    Consumer, Fields, Group, Idempotency, Pending, Stream, StreamFacts, StreamId, StreamMut,
+};
 pub(crate) use tree::Pages;
 
 use crate::ahead::Lookup;

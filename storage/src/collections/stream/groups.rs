@@ -10,7 +10,7 @@
 //! group 8 | 2 | id 16                   consumer 8: who has that entry
 //! group 8 | 3 | consumer 8, id 16       delivered 8, deliveries 8
 //! ```
-//! What is not known is a number with all bits set.
+//! What is not known is a number with all bits set. [`super::idle`] and [`super::producers`] add further rows.
 
 use std::ops::{ControlFlow, Range};
 
@@ -30,8 +30,9 @@ pub(super) const NAME: u8 = 0;
 pub(super) const NUMBER: u8 = 1;
 pub(super) const OWNER: u8 = 2;
 pub(super) const DELIVERY: u8 = 3;
+pub(super) const IDLE: u8 = 4;
 /// Bytes of a key before a name.
-const HEAD_BYTES: usize = 9;
+pub(super) const HEAD_BYTES: usize = 9;
 const UNKNOWN: u64 = u64::MAX;
 /// So many rows are added in one go.
 const ROWS_AT_ONCE: usize = 1000;
@@ -46,6 +47,7 @@ pub struct Group {
     /// How many entries were added up to that one, if that is known.
     pub entries_read: Option<u64>,
     pub(super) number: u64,
+    pub(super) is_indexed: bool,
 }
 
 /// A consumer of a group.
@@ -81,13 +83,18 @@ fn known(number: u64) -> Option<u64> {
 
 impl Group {
     fn decode(name: Bytes, row: &[u8]) -> Self {
-        let [number, ms, seq, entries_read] = numbers(row);
-        Self { name, last_id: StreamId { ms, seq }, entries_read: known(entries_read), number }
+        let [number, ms, seq, entries_read, indexed] = numbers(row);
+        let (last_id, entries_read) = (StreamId { ms, seq }, known(entries_read));
+        Self { name, last_id, entries_read, number, is_indexed: indexed == 1 }
     }
 
     fn encode(&self) -> Vec<u8> {
         let StreamId { ms, seq } = self.last_id;
-        row([self.number, ms, seq, self.entries_read.unwrap_or(UNKNOWN)])
+        let read = self.entries_read.unwrap_or(UNKNOWN);
+        match self.is_indexed {
+            true => row([self.number, ms, seq, read, 1]),
+            false => row([self.number, ms, seq, read]),
+        }
     }
 }
 
@@ -233,7 +240,7 @@ impl Stream<'_> {
 }
 
 impl StreamMut<'_, '_> {
-    fn new_number(&mut self) -> u64 {
+    pub(super) fn new_number(&mut self) -> u64 {
         let next = &mut self.0.stream_parts().next_number;
         *next += 1;
         *next - 1
@@ -247,7 +254,7 @@ impl StreamMut<'_, '_> {
         entries_read: Option<u64>,
     ) -> Result<Group> {
         let (name, number) = (Bytes::copy_from_slice(name), self.new_number());
-        let group = Group { name, last_id, entries_read, number };
+        let group = Group { name, last_id, entries_read, number, is_indexed: false };
         self.put_group(&group)?;
         Ok(group)
     }
@@ -288,6 +295,7 @@ impl StreamMut<'_, '_> {
 
     /// Removes a consumer, with all that it has not acknowledged.
     pub fn delete_consumer(&mut self, group: &Group, consumer: &Consumer) -> Result<()> {
+        self.unindex_consumer(group, consumer)?;
         self.0.change_groups(|groups| {
             consumer.release_all(groups, group)?;
             take(groups, &key(group.number, NUMBER, &consumer.number.to_be_bytes()))?;

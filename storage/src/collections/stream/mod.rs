@@ -11,7 +11,9 @@
 
 mod groups;
 mod id;
+mod idle;
 mod pending;
+mod producers;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 mod tests;
@@ -24,6 +26,7 @@ use bytes::{Buf, Bytes};
 pub use groups::{Consumer, Group};
 pub use id::StreamId;
 pub use pending::Pending;
+pub use producers::Idempotency;
 
 use super::batch::{Keys, Removal};
 use super::collection::{Collection, Open};
@@ -61,7 +64,7 @@ pub struct StreamFacts {
 #[derive(Debug, Clone)]
 pub(crate) struct Parts {
     pub facts: StreamFacts,
-    /// Of the next group or consumer. None is ever used again.
+    /// Of the next group, consumer or indexed delivery. None is ever used again.
     next_number: u64,
     /// Rows of [`groups`]; none of its own before there is a group.
     pub groups: Collection,
@@ -267,6 +270,17 @@ impl Stream<'_> {
 
     fn id_at(&self, index: u64) -> Result<Option<StreamId>> {
         Ok(self.now.at(self.pages, index)?.key().map(StreamId::at_end_of))
+    }
+
+    /// The IDs of the entries in a range of indexes.
+    #[doc(hidden)]
+    pub fn ids(&self, range: Range<u64>) -> Result<Vec<StreamId>> {
+        let mut ids = Vec::new();
+        self.now.visit(self.pages, range, |key, _| {
+            ids.push(StreamId::at_end_of(key));
+            ControlFlow::Continue(())
+        })?;
+        self.pages.steps().check().map(|()| ids)
     }
 
     /// How many entries have a lesser id.

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use super::groups::{
     Consumer, DELIVERY, Group, NUMBER, OWNER, Rows, insert, key, numbers, put, row, take,
 };
+use super::idle::NO_CONSUMER;
 use super::{Stream, StreamId, StreamMut, id_keys};
 use crate::Millis;
 use crate::collections::batch::{Edit, Keys};
@@ -40,10 +41,12 @@ pub struct Pending {
     pub delivered: Millis,
     /// How often it was delivered.
     pub deliveries: u64,
+    /// Whether `XNACK` has released it. The consumer name is then empty, and the delivery time is 0.
+    pub is_released: bool,
 }
 
 /// The key of the row that tells who has an entry.
-fn owner_key(group: &Group, id: StreamId) -> Vec<u8> {
+pub(super) fn owner_key(group: &Group, id: StreamId) -> Vec<u8> {
     key(group.number, OWNER, &id.bytes())
 }
 
@@ -52,7 +55,7 @@ fn deliveries_key(group: &Group, consumer: u64) -> Vec<u8> {
     key(group.number, DELIVERY, &consumer.to_be_bytes())
 }
 
-fn delivery_key(group: &Group, consumer: u64, id: StreamId) -> Vec<u8> {
+pub(super) fn delivery_key(group: &Group, consumer: u64, id: StreamId) -> Vec<u8> {
     [&deliveries_key(group, consumer)[..], &id.bytes()].concat()
 }
 
@@ -133,7 +136,8 @@ impl Rows<'_> {
             None => self.get(&key(group.number, NUMBER, &owner.to_be_bytes()))?.unwrap_or_default(),
         };
         let delivery = self.get(&delivery_key(group, owner, id))?.unwrap_or_default();
-        let pending = Pending::new(id, &name, &delivery);
+        let pending =
+            Pending { is_released: owner == NO_CONSUMER, ..Pending::new(id, &name, &delivery) };
         names.insert(owner, name);
         Ok(pending)
     }
@@ -142,7 +146,7 @@ impl Rows<'_> {
 impl Pending {
     fn new(id: StreamId, consumer: &Bytes, delivery: &[u8]) -> Self {
         let [delivered, deliveries] = numbers(delivery);
-        Self { id, consumer: consumer.clone(), delivered, deliveries }
+        Self { id, consumer: consumer.clone(), delivered, deliveries, is_released: false }
     }
 }
 
@@ -153,8 +157,9 @@ impl StreamMut<'_, '_> {
         group: &Group,
         consumer: &Consumer,
         id: StreamId,
-        (delivered, deliveries): (Millis, u64),
+        delivery: (Millis, u64),
     ) -> Result<()> {
+        let delivery = self.index_delivery(group, consumer, id, delivery)?;
         self.0.change_groups(|groups| {
             let owner = owner_key(group, id);
             let place = groups.now().find(groups.pages(), &owner)?;
@@ -166,7 +171,7 @@ impl StreamMut<'_, '_> {
                 take(groups, &delivery_key(group, old, id))?;
             }
             let key = delivery_key(group, consumer.number, id);
-            put(groups, &key, &row([delivered, deliveries]))
+            put(groups, &key, &delivery)
         })
     }
 
@@ -178,7 +183,7 @@ impl StreamMut<'_, '_> {
         consumer: &Consumer,
         entries: &[(StreamId, Delivery)],
     ) -> Result<()> {
-        if !self.0.is_batch(entries.len()) {
+        if group.is_indexed || !self.0.is_batch(entries.len()) {
             return entries.iter().try_for_each(|it| self.put_pending(group, consumer, it.0, it.1));
         }
         let ids = entries.iter().map(|(id, _)| *id);
@@ -197,7 +202,7 @@ impl StreamMut<'_, '_> {
     pub fn remove_all_pending(&mut self, group: &Group, mut ids: &[StreamId]) -> Result<u64> {
         let mut removed = 0;
         // A batch counts as a change of the stream, so it starts only after the first removal.
-        while removed == 0 || !self.0.is_batch(ids.len()) {
+        while removed == 0 || group.is_indexed || !self.0.is_batch(ids.len()) {
             let Some(id) = ids.split_off_first() else { return Ok(removed) };
             removed += u64::from(self.remove_pending(group, *id)?);
         }
@@ -217,7 +222,7 @@ impl StreamMut<'_, '_> {
         ids: &[StreamId],
         now: Millis,
     ) -> Result<()> {
-        if self.0.is_batch(ids.len()) {
+        if group.is_indexed || self.0.is_batch(ids.len()) {
             return ids.chunks(BATCH_MAX).try_for_each(|ids| {
                 let entries: Vec<_> = ids.iter().map(|id| (*id, (now, 1))).collect();
                 self.put_all_pending(group, consumer, &entries)
@@ -265,6 +270,7 @@ impl StreamMut<'_, '_> {
     pub fn remove_pending(&mut self, group: &Group, id: StreamId) -> Result<bool> {
         let Some(owner) = self.read().rows().get(&owner_key(group, id))? else { return Ok(false) };
         let [owner] = numbers(&owner);
+        self.unindex(group, id)?;
         self.0.change_groups(|groups| {
             take(groups, &owner_key(group, id))?;
             take(groups, &delivery_key(group, owner, id))
@@ -299,7 +305,7 @@ fn set_owners(
 }
 
 /// Puts any number of rows in order where there is none from the first key to the last.
-fn insert_all(
+pub(super) fn insert_all(
     groups: &mut Open<'_, '_>,
     mut rows: impl Iterator<Item = (Vec<u8>, Vec<u8>)>,
 ) -> Result<()> {

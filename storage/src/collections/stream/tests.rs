@@ -111,7 +111,13 @@ impl Model {
         let pending =
             |(id, (name, delivered, deliveries)): (&StreamId, &(&'static str, u64, u64))| {
                 let consumer = Bytes::from_static(name.as_bytes());
-                Pending { id: *id, consumer, delivered: *delivered, deliveries: *deliveries }
+                Pending {
+                    id: *id,
+                    consumer,
+                    delivered: *delivered,
+                    deliveries: *deliveries,
+                    is_released: false,
+                }
             };
         let expected: Vec<_> = self.pending.iter().map(pending).collect();
         assert_eq!(stream.pending(group, None, StreamId::MIN, u64::MAX).unwrap(), expected);
