@@ -331,6 +331,7 @@ fn shards() {
         size_before: 5,
         size: 6,
         has_new_deadline: true,
+        fields: Vec::new(),
     };
     let attempt = node::WaitAttempt {
         waiter: 1,

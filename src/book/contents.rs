@@ -78,6 +78,7 @@ pub const PARTS: &[(&str, &[Source])] = &[
     ("Application development", &[
         page!("clients"),
         page!("differences"),
+        page!("probabilistic"),
         page!("locks"),
         page!("changes"),
         page!("export"),

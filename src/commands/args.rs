@@ -94,7 +94,7 @@ impl<'a> Args<'a> {
                 .map(|word| float_cost(word))
                 .fold(0, u64::saturating_add);
         }
-        if !matches!(self.command.group, Group::SortedSet | Group::Geo) {
+        if !matches!(self.command.group, Group::SortedSet | Group::Geo | Group::TDigest) {
             return 0;
         }
         let numbers = self.rest.iter().map(|word| word.strip_prefix(b"(").unwrap_or(word));

@@ -75,6 +75,9 @@ fn class(event: &str, kind: Kind) -> char {
         (_, Kind::SortedSet) => 'z',
         (_, Kind::Hash) => 'h',
         (_, Kind::Stream) => 't',
-        (_, Kind::Json | Kind::Bloom | Kind::CountMin | Kind::Cuckoo | Kind::TopK | Kind::TDigest) => 'd',
+        (
+            _,
+            Kind::Json | Kind::Bloom | Kind::CountMin | Kind::Cuckoo | Kind::TopK | Kind::TDigest,
+        ) => 'd',
     }
 }

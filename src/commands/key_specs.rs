@@ -295,6 +295,8 @@ pub const CREATE: Keys = Keys(&[KeySpec::one(1, CREATES)]);
 pub const TAKE: Keys = Keys(&[KeySpec::one(1, TAKES)]);
 /// One key, something of which is removed.
 pub const REMOVE_FROM: Keys = Keys(&[KeySpec::one(1, SHRINKS)]);
+/// One key, which is updated and loses elements.
+pub const CHANGE_AND_REMOVE_FROM: Keys = Keys(&[KeySpec::one(1, CHANGES.with(KeyFlags::DELETE))]);
 /// A key something of which is taken, then a key that it is added to.
 pub const TRANSFER: Keys = Keys(&[KeySpec::one(1, TAKES), KeySpec::one(2, INSERTS)]);
 /// Any number of keys, removed.

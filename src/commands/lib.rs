@@ -31,6 +31,7 @@ mod cluster;
 mod command;
 mod connection;
 mod count_min;
+mod cuckoo;
 #[doc(hidden)]
 pub mod databases;
 pub mod effects;
@@ -61,12 +62,15 @@ pub mod restrictions;
 pub mod scripting;
 mod server;
 mod sets;
+mod sketches;
 mod sorted_sets;
 mod streams;
 mod strings;
+mod t_digest;
 mod table;
 #[cfg(test)]
 mod tests;
+mod top_k;
 mod transactions;
 mod unsupported;
 pub mod verbs;
@@ -86,6 +90,8 @@ pub use modules::Module;
 pub use pika::PikaVerb;
 pub use reach::{Merge, Reach, needs_one_shard};
 pub use resp::REDIS_VERSION;
+#[doc(hidden)]
+pub use streams::content_iid;
 pub use table::{
     all, by_id, extend, feature_level, find, keys_of, lookup, lookup_path, names, resolve,
     resolve_at,

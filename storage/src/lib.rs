@@ -102,7 +102,7 @@ pub use collections::{
     SortedSetMut, Stream, StreamFacts, StreamId, StreamMut,
 };
 #[doc(hidden)]
-pub use collections::{FieldEdit, FieldState};
+pub use collections::{FieldEdit, FieldState, Idempotency};
 #[doc(hidden)]
 pub use damage::{damaged_stores, is_damage};
 pub use digest::{Digest, Digester};

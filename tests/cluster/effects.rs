@@ -91,6 +91,13 @@ fn round(flavor: Flavor, groups: &[Group], times: &Times) -> BoxedStrategy<Vec<V
     };
     let request =
         requests(names().enumerate().filter_map(|(id, _)| by_id(id)).filter(is_drawn), times);
+    // Only Redis 8 can follow these: see `streams_redis8.rs`.
+    let request = request.prop_map(|it| {
+        let has = |words: &[&str]| words.iter().any(|word| it.iter().any(|own| own == *word));
+        let is_newer = has(&["XNACK", "XCFGSET", "XIDMPRECORD", "TALUS.XIDMPRECORD"])
+            || has(&["XADD", "XTRIM"]) && has(&["DELREF", "ACKED", "IDMP", "IDMPAUTO"]);
+        if is_newer { vec![Bytes::from("PING")] } else { it }
+    });
     let transaction = |requests: Vec<Request>| {
         [vec![vec!["MULTI".into()]], requests, vec![vec!["EXEC".into()]]].concat()
     };

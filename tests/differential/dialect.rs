@@ -29,6 +29,8 @@ const OPTIONS: &[(&str, &str, &[Dialect])] = &[
     ("xadd xtrim", "KEEPREF DELREF ACKED IDMP IDMPAUTO", &[Redis8]),
     ("xreadgroup", "CLAIM", &[Redis8]),
     // Redis 8 corrected the lag.
+    // Redis 8 has the idempotency fields even for streams that do not use them.
+    ("xinfo|stream", "STREAM", &[Common, Valkey]),
     ("xinfo|groups", "GROUPS", &[Redis8]),
 ];
 

@@ -101,6 +101,10 @@ fn sessions(judge: &Judge, groups: &[Group]) -> BoxedStrategy<Vec<Request>> {
 }
 
 fn is_about_data(row: &Command) -> bool {
+    // The references do not run in cluster mode.
+    if row.group == Group::Cluster {
+        return false;
+    }
     // The scripts and functions that a server keeps would outlast a session.
     let outlasts = row.group == Group::Scripting && !["eval", "eval_ro"].contains(&row.name);
     !row.is_internal() && !outlasts && (row.is_write() || row.is_read() || row.name == "select")

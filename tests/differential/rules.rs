@@ -96,6 +96,9 @@ const FOREIGN: &[(&str, IsMeant)] = &[
     // The time it is, and nodes that each server makes in its own way.
     ("xadd", |request| request.iter().any(|word| word == "*" || word == "~")),
     ("xtrim", |request| request.iter().any(|word| word == "~")),
+    // Idle times, and idempotent IDs that expire in the background. `cluster/streams_redis8.rs` compares these.
+    ("xreadgroup", |request| request.iter().any(|word| word == "CLAIM")),
+    ("xidmprecord", |_| true),
     // Redis allocates room for as many ids as are asked for, and fails if the machine has not that much.
     ("xautoclaim", |request| has_number_beyond(request, 1 << 30)),
     // Redis has a last deadline for fields, Valkey has none.

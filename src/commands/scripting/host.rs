@@ -127,6 +127,8 @@ impl<'a, 's> ScriptHost<'a, 's> {
             Err(read_only())
         } else if self.level < COMPATIBILITY_LEVEL
             && matches!(waits, Some(Want::Entry | Want::Delivery(_)))
+            // At these levels, CLAIM is a syntax error.
+            && command.claim_probes(request).is_none()
         {
             let name = request[0].escape_ascii();
             Err(refuse(format!("ERR {name} command is not allowed with BLOCK option from scripts")))

@@ -7,6 +7,7 @@ mod bloom;
 mod bulk;
 mod dumps;
 mod effects;
+mod field_events;
 mod hashes;
 mod hyperloglog;
 mod json;
@@ -20,7 +21,9 @@ mod redis_version;
 mod rows;
 mod scripting;
 mod sets;
+mod sketches;
 mod sorted_sets;
 mod streams;
+mod streams_level5;
 
 use keyspace::Keyspace;

@@ -6,16 +6,19 @@ use bytes::Bytes;
 use resp::{Request, number};
 
 use super::shown;
-use talus_commands::{Args, rdb};
+use talus_commands::{Args, COMPATIBILITY_LEVEL, content_iid, rdb};
 
 /// Returns the requests that have the effect of `request` at a feature level. What has no equivalent is added to
 /// `unsupported`.
 pub fn translate(mut request: Request, level: u32, unsupported: &mut Vec<String>) -> Vec<Request> {
+    let downgrades = level < COMPATIBILITY_LEVEL;
     let mut requests = match &request[0].to_ascii_lowercase()[..] {
         // The state of idempotent producers, which snapshots lose as well.
-        b"xcfgset" | b"xidmprecord" => Vec::new(),
-        b"xadd" | b"xtrim" => Vec::from_iter(stream_write(&request, unsupported)),
-        b"xdelex" => vec![as_xdel(&request).unwrap_or(request)],
+        b"xcfgset" | b"xidmprecord" if downgrades => Vec::new(),
+        // The source has made the checks, by its own clock.
+        b"xidmprecord" => vec![[&request!["TALUS.XIDMPRECORD"][..], &request[1..]].concat()],
+        b"xadd" | b"xtrim" => stream_write(&request, downgrades, unsupported),
+        b"xdelex" if downgrades => vec![as_xdel(&request).unwrap_or(request)],
         b"msetex" => as_sets(&request).unwrap_or_else(|| vec![request]),
         name => {
             match name {
@@ -25,7 +28,7 @@ pub fn translate(mut request: Request, level: u32, unsupported: &mut Vec<String>
                 b"hexpire" | b"hpexpire" | b"hexpireat" | b"hpexpireat" | b"hgetex" => {
                     move_fields_last(&mut request, 1);
                 }
-                b"restore" | b"restore-asking" if request.len() > 3 => {
+                b"restore" | b"restore-asking" if downgrades && request.len() > 3 => {
                     request[3] = rdb::portable(&request[3]);
                 }
                 _ => {}
@@ -53,11 +56,15 @@ fn count(word: &Bytes) -> Option<usize> {
     number::parse_u64(word)?.try_into().ok()
 }
 
-/// `XADD` or `XTRIM` without the newer options, or `None` if nothing remains to be done.
-fn stream_write(request: &[Bytes], unsupported: &mut Vec<String>) -> Option<Request> {
+/// `XADD` or `XTRIM` as a client may send it. With `downgrades`, it has no options of feature level 5.
+fn stream_write(
+    request: &[Bytes],
+    downgrades: bool,
+    unsupported: &mut Vec<String>,
+) -> Vec<Request> {
     let (head, mut rest) = request.split_at(request.len().min(2));
     let (mut head, mut trim) = (head.to_vec(), &rest[..0]);
-    let (mut policy, mut is_idempotent) = (None, false);
+    let (mut policy, mut producer) = (None, &rest[..0]);
     while let Some(option) = rest.first().map(|word| word.to_ascii_lowercase()) {
         let length = match &option[..] {
             b"nomkstream" | b"keepref" | b"delref" | b"acked" => 1,
@@ -74,21 +81,28 @@ fn stream_write(request: &[Bytes], unsupported: &mut Vec<String>) -> Option<Requ
             b"nomkstream" => head.extend_from_slice(words),
             b"maxlen" | b"minid" => trim = words,
             b"delref" | b"acked" => policy = words.first(),
-            b"idmp" | b"idmpauto" => is_idempotent = true,
+            b"idmp" | b"idmpauto" => producer = &words[1..],
             _ => {}
         }
         rest = after;
     }
     // Redis replicates a rejected duplicate too. It is the only XADD whose ID is not filled in.
-    if is_idempotent && rest.first().is_some_and(|id| id == "*") {
-        return None;
+    if !producer.is_empty() && rest.first().is_some_and(|id| id == "*") {
+        return Vec::new();
     }
-    if let Some(policy) = policy.filter(|_| !trim.is_empty()) {
+    if let Some(policy) = policy.filter(|_| downgrades && !trim.is_empty()) {
         // Skipping only the trim keeps the new entry.
         unsupported.push(format!("{} (trimming with {})", shown(request), policy.escape_ascii()));
-        return (!rest.is_empty()).then(|| [&head[..], rest].concat());
+        return Vec::from_iter((!rest.is_empty()).then(|| [&head[..], rest].concat()));
     }
-    Some([&head[..], trim, rest].concat())
+    head.extend(policy.filter(|_| !downgrades).cloned());
+    let mut requests = vec![[&head[..], trim, rest].concat()];
+    // IDMP cannot be combined with the explicit ID that the source has filled in.
+    if !downgrades && let ([name, iid @ ..], [id, fields @ ..]) = (producer, rest) {
+        let iid = iid.first().cloned().unwrap_or_else(|| content_iid(fields));
+        requests.push(request!["TALUS.XIDMPRECORD", head[1], name, iid, id]);
+    }
+    requests
 }
 
 /// `XDELEX key [KEEPREF] IDS count id ...`
@@ -184,11 +198,20 @@ mod tests {
     fn newer_operations_pass_through_at_level_5() {
         for line in [
             "BITOP DIFF d a b",
+            "XADD s ACKED MAXLEN = 5 1-0 a 1",
+            "XDELEX s IDS 1 1-0 DELREF",
+            "XCFGSET s IDMP-DURATION 5",
             "ZUNIONSTORE d 1 z AGGREGATE COUNT",
             "GEOSEARCHSTORE d g BYPOLYGON 3 0 0 0 1 1 1",
         ] {
             assert_eq!(translate(words(line), 5, &mut Vec::new()), [words(line)]);
         }
+    }
+
+    #[test]
+    fn idempotent_ids_are_recorded_at_level_5() {
+        let expected = ["XADD s 1-0 a 1", "TALUS.XIDMPRECORD s p i 1-0"].map(words);
+        assert_eq!(translate(words("XADD s IDMP p i 1-0 a 1"), 5, &mut Vec::new()), expected);
     }
 
     #[test]

@@ -190,6 +190,7 @@ impl Reading<'_> {
         let start = self.wire.output.len();
         self.put(reply);
         let end = self.wire.output.len();
+        self.account_reply(query, (end - start) as u64);
         if matches!(reply, Answer::Reply(Reply::Error(_))) {
             self.server.telemetry.failed(query.command.id);
         }
@@ -201,6 +202,10 @@ impl Reading<'_> {
             self.put(reply);
         }
         Ok(())
+    }
+
+    fn account_reply(&self, query: &Query, bytes: u64) {
+        self.server.account_reply(self.wire.client(), query.command, &query.request, bytes);
     }
 
     fn put(&mut self, answer: &Answer) {
@@ -245,11 +250,14 @@ impl Reading<'_> {
             }
             given
         };
-        let (replica, name) = (&self.replica, query.command.name);
+        let (replica, name, begun) = (&self.replica, query.command.name, self.wire.begin());
         match long_reads::relay(self.server, replica, query.consistency, name, self.wire, give)
             .await?
         {
-            Ok(()) => Ok(()),
+            Ok(()) => {
+                self.account_reply(query, self.wire.produced_since(begun));
+                Ok(())
+            }
             Err(error) => self.give(query, &error.into()).await,
         }
     }
