@@ -26,6 +26,10 @@ fn long_replies_are_never_held() {
     }
     // The first long read moves what is left of those writes into RocksDB's memory, which is not for its reply.
     assert_eq!(node.ask(&["KEYS", "*none"]), Reply::Array(Vec::new()));
+    // A flush builds large indexes for these keys. Finish it and cache them before measuring.
+    assert_eq!(node.ask(&["COMPACT"]), Reply::OK);
+    until("the compaction", || node.number("store_compacting") == 0);
+    assert_eq!(node.ask(&["KEYS", "*none"]), Reply::Array(Vec::new()));
     let mut raw = Raw::open(&node);
     let before = reset_peak_memory(&node);
     raw.send(b"GET long\r\nMGET long none long\r\nKEYS k*\r\nPING\r\n");
