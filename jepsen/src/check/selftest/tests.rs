@@ -52,6 +52,11 @@ const NOT_RECORDED: &[&str] = &[
     "retry-without-dedup",
     "retry-again-after-split",
     "retry-again-in-child",
+    // The faults detect these by inspecting the cluster, not the clients' history.
+    "repair-only-removes",
+    "damaged-replica-keeps-its-id",
+    "recovery-skips-log-tail",
+    "recovery-without-fence",
 ];
 
 #[test]
