@@ -48,8 +48,9 @@ pub const MUTANTS: &[Mutant] = &[
     mutant(
         "ack-before-commit",
         "the leader answers when its own log has it",
-        job("set", &["partition"], 5, 40),
-        &["set"],
+        // The bug affects only SET. The set checker covers its stored history.
+        job("register", &["partition"], 5, 40),
+        &["wgl", "set"],
     ),
     mutant(
         "no-read-barrier",
@@ -97,7 +98,7 @@ pub const MUTANTS: &[Mutant] = &[
         "snapshot-without-last-entry",
         "a snapshot lacks the entry it claims to end with",
         job("set", &["snapshot", "kill"], 3, 40),
-        &["set", "digests"],
+        &["set", "digests", "replies"],
     ),
     mutant(
         "snapshot-without-deadlines",
