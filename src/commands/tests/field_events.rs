@@ -37,6 +37,8 @@ fn small_and_batched_writes_name_only_the_changed_fields() {
         let (pairs, all) = (names.join(" 1 "), names.join(" "));
         assert_eq!(events(keyspace, &format!("HSET h {pairs} 1")), format!("hset {all}"));
         assert_eq!(events(keyspace, "HPEXPIRE h 10 FIELDS 2 f1 missing"), "hexpire f1");
+        let again = format!("HPEXPIRE h 10 XX FIELDS {count} {all}");
+        assert_eq!(events(keyspace, &again), "hexpire f1");
         assert_eq!(events(keyspace, &format!("HPERSIST h FIELDS {count} {all}")), "hpersist f1");
         assert_eq!(events(keyspace, "HSETEX h PX 10 FIELDS 1 a 1"), "hset a hexpire a");
         keyspace.advance(Duration::from_secs(1));

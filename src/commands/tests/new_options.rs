@@ -108,6 +108,26 @@ fn effects_are_unconditional_commands() {
 }
 
 #[test]
+fn repeating_a_field_expiry_time_is_a_change_from_level_5() {
+    for (level, count) in [(4, 1), (4, 600), (5, 1), (5, 600)] {
+        let mut keyspace = at_level(level);
+        let names = Vec::from_iter((0..count).map(|number| format!("f{number}")));
+        keyspace.ask(&format!("HSET h {} 1", names.join(" 1 ")));
+        for (command, is_change) in [
+            ("HGETEX h PERSIST", false),
+            ("HEXPIRE h 9", true),
+            ("HEXPIRE h 9", level == 5),
+            ("HGETEX h EX 9", level == 5),
+            ("HEXPIRE h 9 GT", false),
+        ] {
+            let line = format!("{command} FIELDS {count} {}", names.join(" "));
+            let changes = keyspace.touched(&line).1.keys().count();
+            assert_eq!(changes, usize::from(is_change), "{line:.40} at level {level}");
+        }
+    }
+}
+
+#[test]
 fn long_values_are_compared_to_their_last_byte() {
     let mut keyspace = at_level(5);
     keyspace.ask("SETRANGE long 2500000 x");

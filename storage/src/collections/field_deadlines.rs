@@ -153,6 +153,10 @@ impl HashMut<'_, '_> {
             }
             .map(drop)
         })?;
+        // From feature level 5, setting the same expiry time again is a change, as in Redis.
+        if deadline.is_some() && self.0.txn.steps().is_calibrated() {
+            self.0.touch();
+        }
         if deadline.is_some() || count(self) != before {
             self.note_field(field);
         }

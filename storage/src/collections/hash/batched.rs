@@ -62,7 +62,11 @@ impl HashMut<'_, '_> {
             let old = expiries[if found.is_repeat { previous } else { found.tag }];
             let live = found.value.filter(|_| !has_passed(old));
             let state = live.map(|value| FieldState { value, expiry: old, steps: found.steps });
-            let (edit, new) = match decide(found.tag, state)? {
+            let decision = decide(found.tag, state)?;
+            // Setting an expiry time is a change even if the field has that time already.
+            let sets_expiry = live.is_some() && matches!(decision, FieldEdit::Expire(Some(_)));
+            has_set |= sets_expiry;
+            let (edit, new) = match decision {
                 FieldEdit::Set(value, new) => {
                     has_set = true;
                     expired.extend(has_passed(old).then_some(found.tag));
@@ -74,7 +78,7 @@ impl HashMut<'_, '_> {
                 FieldEdit::Expire(_) | FieldEdit::Remove => (Edit::Remove, None),
             };
             (expiries[found.tag], previous) = (new, found.tag);
-            if records && (new != old || !matches!(edit, Edit::Keep)) {
+            if records && (sets_expiry || new != old || !matches!(edit, Edit::Keep)) {
                 changed.push(found.tag);
             }
             if new != old {
