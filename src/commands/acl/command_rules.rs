@@ -90,8 +90,11 @@ impl CommandRules {
 
 impl Target {
     fn parse(name: &[u8], level: u32) -> Result<Self, RuleError> {
-        let exists = |row: &&Command| !row.is_internal() && row.since_level <= level;
-        let find = |name| crate::lookup_path(name).filter(exists).ok_or(RuleError::UnknownName);
+        let find = |name| match crate::lookup_path(name).filter(|row| !row.is_internal()) {
+            Some(row) if row.since_level <= level => Ok(row),
+            Some(row) if row.since_level == COMPATIBILITY_LEVEL => Err(RuleError::Level),
+            _ => Err(RuleError::UnknownName),
+        };
         if let Some(name) = name.strip_prefix(b"@") {
             return match category(name).ok_or(RuleError::UnknownName)? {
                 Category::Cuckoo | Category::TopK | Category::TDigest

@@ -29,6 +29,22 @@ fn sketch_categories_apply_from_level_5() {
     }
 }
 
+#[test]
+fn rules_for_newer_commands_need_level_5_and_the_right_spelling() {
+    let admin = user("+@all");
+    let error = |rule: &str, level: u32| {
+        let changed = admin.with(&words(rule), Defaults { level, ..Defaults::STORED });
+        changed.err().map(|error| error.to_string())
+    };
+    for rule in ["-delex", "-hotkeys", "-commandlog|get", "-script|show"] {
+        assert!(error(rule, 4).unwrap().contains("needs feature level 5"), "{rule}");
+        assert_eq!(error(rule, 5), None);
+    }
+    for rule in ["-hotkeys|strat", "-commandlog|gte"] {
+        assert!(error(rule, 5).unwrap().contains("Unknown command"), "{rule}");
+    }
+}
+
 const RULES: &str = "on off nopass resetpass >a <a reset clearselectors allkeys resetkeys ~ ~a) ~a* %R~* %W~* \
     %R~a* %~a ~a\nb &* &c & resetchannels +@all -@all +@read -@string +get -get +get|A +get|a\nb +config \
     -config|set ( ) (+set ~b) (~a)\t+get) () skip-sanitize-payload";

@@ -8,13 +8,13 @@
 
 const CATEGORIES: &str = "array search timeseries";
 
-const COMMANDS: &str = "arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget \
-    armset arnext arop arring arscan arseek arset bf.load cf.compact cf.debug client|capa client|import-source cluster|bumpepoch \
-    cluster|cancelslotmigrations cluster|count-failure-reports cluster|delslotsrange cluster|flushslot \
-    cluster|flushslots cluster|getslotmigrations cluster|migrateslots cluster|migration cluster|saveconfig \
-    cluster|set-config-epoch cluster|syncslots clusterscan commandlog delex delifeq digest host: hotkeys increx \
-    module|load module|loadex module|unload msetex post script|show sflush stralgo trimslots vadd vcard vdim vemb \
-    vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim xackdel xcfgset xdelex xidmprecord xnack";
+const COMMANDS: &str = "arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen \
+    armget armset arnext arop arring arscan arseek arset bf.load cf.compact cf.debug client|import-source \
+    cluster|bumpepoch cluster|cancelslotmigrations cluster|count-failure-reports cluster|delslotsrange \
+    cluster|flushslot cluster|flushslots cluster|getslotmigrations cluster|migrateslots cluster|migration \
+    cluster|saveconfig cluster|set-config-epoch cluster|syncslots host: module|load module|loadex module|unload \
+    post sflush stralgo trimslots vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem \
+    vsetattr vsim";
 
 /// The prefixes that Talus implements. Any other `prefix.name` is a command of a module that it lacks.
 const OWN_PREFIXES: &str = "bf cf cms json talus tdigest topk";
