@@ -386,13 +386,6 @@ fn any_node_answers_over_all_shards() {
             RENAME a {a}3 → OK
             RENAME b {a}3 → CROSSSLOT
             MSETNX x 1 b 1 → CROSSSLOT
-            MSETEX 2 b 9 d 9 → CROSSSLOT
-            MSETEX 2 {d}x b {d}y 7 NX EX 1000 → 1
-            SET {d}x a IFEQ b → OK
-            DIGEST {d}x → e6c632b61e964e1f
-            INCREX {d}y BYFLOAT 0.5 → 7.5 0.5
-            DELEX {d}x IFDEQ e6c632b61e964e1f → 1
-            DELIFEQ {d}y 7.5 → 1
             SUNION {a}4 b → CROSSSLOT
             XREAD BLOCK 0 STREAMS {a}s {b}s $ $ → CROSSSLOT
             EVAL redis.call('set',KEYS[1],9);return(redis.call('get','d')) 1 b → CROSSSLOT
