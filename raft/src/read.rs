@@ -30,6 +30,7 @@ use crate::options::Options;
 use crate::peers::{Peers, Purpose};
 use crate::progress::{Deadline, Wait};
 use crate::recency::Moment;
+use crate::status::Roles;
 use crate::types::{Node, NodeId, Types};
 pub(crate) use exchange::Exchanges;
 pub(crate) use votes::Votes;
@@ -299,7 +300,13 @@ impl<S: StateMachine> Rounds<S> {
                 reply => reply,
             }
         };
-        let reply = timeout(self.options.lease(), asked).await;
+        let mut roles = Roles::of(&self.raft);
+        let reply = tokio::select! {
+            biased;
+            reply = timeout(self.options.lease(), asked) => reply,
+            // A leader that hangs must not delay reads once it has been replaced.
+            _ = roles.changed() => return Err(ReadError::NoLeader),
+        };
         match reply.ok().and_then(Result::ok).and_then(|reply| reply.outcome) {
             Some(Outcome::Index(index)) => Ok(index),
             Some(Outcome::Unavailable(_)) => Err(ReadError::NoQuorum),
