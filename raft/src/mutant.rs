@@ -83,6 +83,8 @@ mutants! {
     RecoveryWithoutFence = "recovery-without-fence",
     /// Automatic repair removes the voters of a lost node without replacing them.
     RepairOnlyRemoves = "repair-only-removes",
+    /// A vote check accepts a leader's index without a majority that has its vote.
+    VoteCheckWithoutMajority = "vote-check-without-majority",
 }
 
 impl Mutant {

@@ -65,6 +65,12 @@ pub const MUTANTS: &[Mutant] = &[
         &["wgl"],
     ),
     mutant(
+        "vote-check-without-majority",
+        "a vote check accepts a leader's index without a majority that has its vote",
+        job("register", &["partition"], 5, 60),
+        &["wgl"],
+    ),
+    mutant(
         "vote-not-persisted",
         "a restarted node votes twice in a term",
         job("append", &["kill", "partition"], 5, 60),

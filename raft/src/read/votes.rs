@@ -6,7 +6,9 @@
 //! Invariants
 //! * [`Votes`] learns of a vote before it is granted, and of a commit before it is applied.
 //! * A leader reports an index only after it has committed an entry of its own term.
-//! * The majority is one of the leader's latest voters. Joint configurations use heartbeats.
+//! * The majority is one of the leader's latest voters. The configuration before them is committed and its majorities
+//!   overlap theirs, so every possible election includes a member that has answered. Joint configurations use heartbeats.
+//! * Every answer, including the node's own, is taken after the read arrived. Their order does not matter.
 //! * A check promises nothing about future votes, so it grants no lease and depends on no clock.
 
 use futures::StreamExt;
@@ -97,7 +99,8 @@ fn proven_index(answers: &[(NodeId, VoteState)]) -> Option<u64> {
     let agreeing = answers
         .iter()
         .filter(|(id, state)| state.vote == leader.vote && leader.voters.contains(id));
-    if 2 * agreeing.count() > leader.voters.len() { leader.read_index } else { None }
+    let is_majority = 2 * agreeing.count() > leader.voters.len();
+    leader.read_index.filter(|_| is_majority || Mutant::VoteCheckWithoutMajority.is_on())
 }
 
 impl<S: StateMachine> Consensus<S> {
