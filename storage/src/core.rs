@@ -38,6 +38,7 @@ use crate::lineage::Lineage;
 use crate::options::{Open, Options, Shared};
 use crate::overlay::Overlay;
 use crate::pace::Pace;
+use crate::probes::Probes;
 use crate::rocks::Looked;
 use crate::root::Root;
 use crate::row::{Column, Row, hash};
@@ -136,6 +137,7 @@ pub(crate) struct Core {
     pub next_deadline: Mutex<Option<(u64, Option<Millis>)>>,
     pub readers: Readers,
     pub read_time: ReadTime,
+    pub probes: Probes,
     /// Keys in spaces that died since their rows were last collected.
     pub dead_keys: AtomicU64,
     /// Rows that were deleted since then.
@@ -193,6 +195,7 @@ impl Core {
             next_deadline: Mutex::default(),
             readers: shared.readers.clone(),
             read_time: ReadTime::default(),
+            probes: Probes::default(),
             dead_keys: AtomicU64::new(0),
             deleted: Deleted::default(),
             collections_asked: AtomicU64::new(0),

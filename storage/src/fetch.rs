@@ -27,7 +27,7 @@ const KEPT_BYTES_MAX: usize = 64 << 10;
 #[derive(Default)]
 pub struct Fetched {
     /// The ID of the store and its number of write-backs before the rows were read.
-    version: (u32, u64),
+    version: Option<(u32, u64)>,
     /// Sorted by key.
     rows: Vec<Row>,
     bytes: usize,
@@ -36,7 +36,12 @@ pub struct Fetched {
 impl Fetched {
     /// Whether its rows are those of a committed state, except for the rows that are dirty there.
     pub(crate) fn applies_to(&self, core: &Core, published: &Published) -> bool {
-        !self.rows.is_empty() && self.version == (core.id, published.drains)
+        !self.rows.is_empty() && self.version == Some((core.id, published.drains))
+    }
+
+    /// Whether the reader has not fetched anything yet.
+    pub(crate) fn is_unused(&self) -> bool {
+        self.version.is_none()
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Option<&Row> {
@@ -46,7 +51,7 @@ impl Fetched {
     /// Prepares for another fetch by dropping outdated and unwanted rows.
     fn renew(&mut self, core: &Core, is_wanted: impl Fn(&[u8]) -> bool) {
         let version = (core.id, core.read().drains);
-        let is_current = std::mem::replace(&mut self.version, version) == version;
+        let is_current = self.version.replace(version) == Some(version);
         self.rows.retain(|row| is_current && is_wanted(row.key()));
         self.bytes = self.rows.iter().map(Row::charge).sum();
     }

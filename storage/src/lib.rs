@@ -61,6 +61,7 @@ mod ordered;
 mod overlay;
 mod pace;
 mod prefetch;
+mod probes;
 mod publish;
 mod read_state;
 mod retained;
