@@ -6,6 +6,8 @@
 //! * No lock is held while a file is read, so a row may be outdated when it arrives. It is used or cached only if it is
 //!   not dirty and no write-back has ended since before the read.
 
+use std::time::Instant;
+
 use bytes::Bytes;
 
 use crate::core::{Core, Counters, Published};
@@ -16,7 +18,7 @@ use crate::steps::RowInFile;
 use crate::store::Store;
 
 /// The rows of one MultiGet, which holds all of their blocks.
-const AT_ONCE: usize = 16;
+pub(crate) const MULTI_GET_ROWS: usize = 16;
 /// A longer value is not copied out of its block, because no budget covers a fetch.
 const COPIED_BYTES_MAX: usize = 64 << 10;
 /// The memory of the rows that one reader keeps. Further rows reach it through the caches.
@@ -85,7 +87,7 @@ impl Store {
         is_retry: bool,
     ) -> Result<()> {
         let core = &*self.core;
-        let missing = core.missing(db, keys);
+        let missing = core.missing(keys.iter().map(|key| (db, &key[..])));
         let mut missing: Vec<&[u8]> = missing.iter().map(RowKey::bytes).collect();
         missing.extend((row.column == Column::Meta).then_some(&row.key[..]));
         missing.sort_unstable();
@@ -97,22 +99,46 @@ impl Store {
             core.fetch(row.column, &[&row.key[..]], true, fetched)?;
         }
         missing
-            .chunks(AT_ONCE)
+            .chunks(MULTI_GET_ROWS)
             .try_for_each(|keys| core.fetch(Column::Meta, keys, is_retry, fetched))
     }
 }
 
 impl Core {
-    /// The rows of keys for which RocksDB would be asked.
-    fn missing(&self, db: u32, keys: &[Bytes]) -> Vec<RowKey> {
-        let Some(space) = self.read().root.space(db).map(|space| space.id) else { return vec![] };
-        let is_missing = |row: &RowKey| {
-            let (key, hash, published) = (row.bytes(), hash(row.bytes()), self.read());
-            !published.lacks(Column::Meta, hash)
-                && published.dirty(Column::Meta, hash, key).is_none()
-                && self.cached(Column::Meta, hash, key).is_none()
-        };
-        keys.iter().map(|key| RowKey::meta(space, key)).filter(is_missing).collect()
+    /// The rows for which RocksDB would be asked, among those of keys with their databases.
+    pub fn missing<'k>(&self, keys: impl Iterator<Item = (u32, &'k [u8])>) -> Vec<RowKey> {
+        let rows = keys.filter_map(|(db, key)| {
+            let published = self.read();
+            let row = RowKey::meta(published.root.space(db)?.id, key);
+            let hash = hash(row.bytes());
+            let is_missing = !published.lacks(Column::Meta, hash)
+                && published.dirty(Column::Meta, hash, row.bytes()).is_none()
+                && self.cached(Column::Meta, hash, row.bytes()).is_none();
+            is_missing.then_some(row)
+        });
+        rows.collect()
+    }
+
+    /// Reads sorted rows of `meta` into the row cache. Returns false at a long row or a fault, which are left to the
+    /// lookup that needs the row.
+    pub fn cache_keys(&self, keys: &[&[u8]]) -> bool {
+        let drains = self.read().drains;
+        let Ok(rocks) = self.rocks.readable() else { return false };
+        Counters::add(&self.counters.rocks_reads, keys.len() as u64);
+        let started = Instant::now();
+        let values = rocks.get_all(Column::Meta, keys, false);
+        // One sample, so that a single preemption does not look like a slow disk.
+        self.read_time.note(started.elapsed() / keys.len().max(1) as u32);
+        for (key, value) in keys.iter().zip(values) {
+            match value {
+                Ok(Some(value)) if value.len() <= COPIED_BYTES_MAX => {
+                    self.cache_if_current(Column::Meta, &Row::of(key, &value), drains, false);
+                }
+                Ok(None) => {}
+                _ => return false,
+            }
+        }
+        true
     }
 
     /// Reads sorted keys. Unless it `must_cache`, the caches may decline what the reader keeps.

@@ -164,7 +164,10 @@ impl Rocks {
         must_cache: bool,
     ) -> impl Iterator<Item = Result<Option<DBPinnableSlice<'_>>>> {
         let reads = self.fill.bypass(column).filter(|_| !must_cache).unwrap_or(&self.reads);
-        let values = self.db.batched_multi_get_cf_opt(self.family(column), keys, true, reads);
+        let values = match keys {
+            [key] => vec![self.db.get_pinned_cf_opt(self.family(column), key, reads)],
+            _ => self.db.batched_multi_get_cf_opt(self.family(column), keys, true, reads),
+        };
         values.into_iter().map(|value| Ok(value?))
     }
 
