@@ -14,8 +14,9 @@ use rocksdb::{
 use crate::options::{MIB, Options, Shared};
 use crate::rocks::Rocks;
 
-/// The bytes of files per byte of block cache up to which filters are whole. It allows for small, compressible rows.
-const FILE_BYTES_PER_CACHE_BYTE: u64 = 8;
+/// The bytes of files per byte of block cache up to which filters are whole. Indexes and filters can
+/// take a quarter of a file whose rows compress very well.
+const FILE_BYTES_PER_CACHE_BYTE: u64 = 4;
 /// A smaller block cache could not keep a whole filter that is no longer pinned.
 const CACHE_BYTES_MIN: usize = 128 * MIB;
 
@@ -89,7 +90,7 @@ mod tests {
 
     #[test]
     fn filters_are_whole_while_the_files_are_small_for_their_share_of_the_cache() {
-        assert_eq!([1, 2, 3].map(|stores| fits(2 << 30, 512 * MIB, stores)), [true, true, false]);
+        assert_eq!([1, 2, 3].map(|stores| fits(1 << 30, 512 * MIB, stores)), [true, true, false]);
         assert!(!fits(0, 20 * MIB, 1));
     }
 

@@ -568,8 +568,9 @@ fn family(
     let flushed = options.memtable_bytes.min(shared.budget().memtables / 2).max(1 << 20);
     family.set_max_bytes_for_level_base(8 * flushed as u64);
     if name == Column::Meta.name() && flushed < options.memtable_bytes {
-        // Small memtables flush often. Merge a level's worth of files at once; their filters keep lookups cheap.
+        // Small memtables flush often. Merge more files at once; both their number and their size trigger that.
         family.set_level_zero_file_num_compaction_trigger(8);
+        family.set_max_bytes_for_level_base(16 * flushed as u64);
     }
     family.add_compact_on_deletion_collector_factory(1024, 512, 0.5);
     if has_pages {
