@@ -19,9 +19,11 @@ use tokio::time::timeout;
 
 /// A batch with this many rows accepts no more, so that other cores share the work.
 const BATCH_ROWS: usize = 64;
-/// A fetch that takes longer per row has probably waited for the disk.
+/// A worker that takes longer per row has probably waited for the disk.
 const SLOW_ROW: Duration = Duration::from_micros(70);
-/// A worker ends after a slow fetch, and this many replace it.
+/// Additional time for each worker, whose first reads find the CPU caches cold.
+const WARM_UP: Duration = Duration::from_micros(250);
+/// A slow worker ends, and this many replace it.
 const FAN_OUT: usize = 4;
 /// If no worker ends for this long, every queued fetch gets its own.
 const STALL: Duration = Duration::from_millis(10);
@@ -103,14 +105,15 @@ async fn supervise(batch: Arc<Mutex<Batch>>) {
     }
 }
 
-/// Runs queued fetches until one is slow.
+/// Runs queued fetches until they have been slow on average.
 fn work(batch: &Mutex<Batch>) {
+    let mut deadline = Instant::now() + WARM_UP;
     loop {
         let Some(Fetch { rows, read }) = batch.lock().queued.pop_front() else { return };
-        let started = Instant::now();
+        deadline += SLOW_ROW * rows as u32;
         let delivery = read();
         batch.lock().finished.push(delivery);
-        if started.elapsed() > SLOW_ROW * rows as u32 {
+        if Instant::now() > deadline {
             return;
         }
     }
