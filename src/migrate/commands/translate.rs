@@ -212,6 +212,8 @@ mod tests {
     fn idempotent_ids_are_recorded_at_level_5() {
         let expected = ["XADD s 1-0 a 1", "TALUS.XIDMPRECORD s p i 1-0"].map(words);
         assert_eq!(translate(words("XADD s IDMP p i 1-0 a 1"), 5, &mut Vec::new()), expected);
+        let automatic = translate(words("XADD s IDMPAUTO p 1-0 a 1"), 5, &mut Vec::new());
+        assert_eq!(automatic[1][3], content_iid(&words("a 1")));
     }
 
     #[test]
