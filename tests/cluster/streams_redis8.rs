@@ -1,4 +1,4 @@
-//! The stream features of Redis 8: random sessions against Redis 8.8, transfers in both directions, and blocking.
+//! The stream features of Redis 8: random sessions against Redis 8.8, transfers in both directions, blocking and shards.
 
 use bytes::Bytes;
 use needs::needs;
@@ -9,9 +9,12 @@ use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 use resp::Reply;
 use resp::client::Client;
+use serde_json::json;
 
+use super::changes::{Watcher, events};
 use super::export::export;
 use super::redis_server::{Flavor, RedisServer};
+use super::shards::{self, with_a_bystander};
 use super::sources::{Source, assert_same, expect};
 use crate::processes::{Cluster, flat, installed, until};
 
@@ -133,7 +136,7 @@ fn released_entries_and_producers_are_imported_and_exported() {
         let value = "x".repeat(bytes);
         source.say(&format!(
             "XADD {key} {FUTURE}-0 f {value}; XCFGSET {key} IDMP-MAXSIZE 7; \
-             XADD {key} IDMPAUTO p * f v; XADD {key} * f v; XDEL {key} {FUTURE}-1; \
+             XADD {key} IDMP p i * f v; XADD {key} IDMPAUTO p * f v; XDEL {key} {FUTURE}-1; \
              XGROUP CREATE {key} g $; XNACK {key} g FAIL IDS 1 {FUTURE}-2 RETRYCOUNT 4 FORCE; SAVE"
         ));
     }
@@ -147,7 +150,10 @@ fn released_entries_and_producers_are_imported_and_exported() {
         }
     }
     for key in ["small", "large"] {
-        assert_eq!(node.say(&format!("XADD {key} IDMPAUTO p * f v")), format!("{FUTURE}-1"));
+        // The automatic IDs in a Redis snapshot match no content, so the first retry adds an entry.
+        for (option, id) in [("IDMP p i", 1), ("IDMPAUTO p", 3), ("IDMPAUTO p", 3)] {
+            assert_eq!(node.say(&format!("XADD {key} {option} * f v")), format!("{FUTURE}-{id}"));
+        }
     }
     let file = export(&cluster, &["rdb", "--target", "valkey"]);
     let valkey = RedisServer::start(Flavor::Valkey, Some(&file));
@@ -170,4 +176,55 @@ fn a_blocked_reader_claims_entries_that_become_idle_or_are_released() {
     until("the reader to block", || node.number("blocked_clients") == 1);
     assert_eq!(node.say("XNACK s g FAIL IDS 1 1"), "1");
     assert_eq!(reader.join().unwrap(), "s 1-0 f v 0 2");
+}
+
+#[test]
+fn a_restricted_user_works_with_remote_shards_and_follows_the_change_feed() {
+    let cluster = with_a_bystander();
+    let (node, id) = (&cluster.nodes[1], format!("{FUTURE}-1"));
+    let setup = format!(
+        "TALUS BACKLOG 1000000 → OK
+         ACL SETUSER ann on >secret ~a +@stream -xcfgset +talus|changes → OK
+         XADD a {FUTURE}-0 f v → {FUTURE}-0
+         XGROUP CREATE a g 0 → OK
+         XREADGROUP GROUP g c STREAMS a > → a {FUTURE}-0"
+    );
+    shards::play(&mut node.client().unwrap(), &setup);
+    let (_, cursor, _) = events(node, "prefix=a", None).next().unwrap();
+    let mut ann = Watcher::new(node, "");
+    assert!(node.say("XADD b IDMP p i * f v").ends_with("-0"));
+    let requests = format!(
+        "AUTH ann secret → OK
+         XCFGSET a IDMP-MAXSIZE 1 → NOPERM
+         XDELEX b IDS 1 1 → NOPERM
+         XACKDEL b g IDS 1 1 → NOPERM
+         XNACK b g FAIL IDS 1 1 → NOPERM
+         TALUS.XIDMPRECORD b p i 1 → NOPERM
+         XREADGROUP GROUP g c CLAIM 0 STREAMS b > → NOPERM
+         XADD a IDMPAUTO p * f v → {id}
+         XADD a IDMPAUTO p * f v → {id}
+         XNACK a g FAIL IDS 1 {id} FORCE → 1
+         XREADGROUP GROUP g c NOACK STREAMS a > → a {id}
+         XDELEX a ACKED IDS 1 {id} → 2
+         XACKDEL a g ACKED IDS 1 {id} → 1"
+    );
+    shards::play(&mut ann.client, &requests);
+    let expected = [
+        format!("0 a stream xadd XADD a {id} f v"),
+        format!("0 a stream xnack XNACK a g FAIL IDS 1 {id} FORCE"),
+        // NOACK leaves the entry released, so there is no XCLAIM.
+        format!("0 a stream xreadgroup XGROUP SETID a g {id} ENTRIESREAD 2"),
+        format!("0 a stream xdel XACK a g {id}, 0 a stream xdel XDEL a {id}"),
+    ];
+    let pages = std::iter::repeat_with(|| ann.next()).take_while(|page| !page.is_empty());
+    assert_eq!(Vec::from_iter(pages.flatten().take(expected.len() + 1)), expected);
+    let first = events(node, "prefix=a", Some(&cursor)).find(|(name, ..)| name != "bookmark");
+    assert_eq!(first.unwrap().2["changes"][0]["command"], json!(["XADD", "a", id, "f", "v"]));
+
+    let claim = ["XREADGROUP GROUP g d BLOCK 0 CLAIM 9000000 STREAMS K >"];
+    let mut client = ann.client;
+    let reader = std::thread::spawn(move || flat(&play(&mut client, "a", &claim)[0]));
+    until("the reader to block", || node.number("blocked_clients") == 1);
+    assert_eq!(cluster.nodes[0].say(&format!("XNACK a g FAIL IDS 1 {FUTURE}-0")), "1");
+    assert_eq!(reader.join().unwrap(), format!("a {FUTURE}-0 f v 0 1"));
 }

@@ -162,6 +162,7 @@ impl<'a> GroupEffects<'a> {
     fn delivered(&self, ids: &[StreamId], out: &mut Effects) -> Result<()> {
         for id in ids {
             if let Some(pending) = self.stream.pending_entry(&self.group, *id)?
+                && !pending.is_released
                 && self.stream.contains(*id)?
             {
                 let rest = format!(

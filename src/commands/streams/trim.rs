@@ -105,7 +105,9 @@ impl Trim {
         let gone = now.facts().added.saturating_sub(now.len());
         let count = match self.policy {
             Policy::KeepRef if self.is_rough => self.whole(surplus, now.len(), gone, node),
-            _ => self.limited(surplus, node),
+            // The last node may be trimmed in part, but all of it must fit within the limit.
+            Policy::DelRef => surplus.min(self.whole(now.len(), now.len(), gone, node)),
+            Policy::KeepRef | Policy::Acked => surplus,
         };
         drop(now);
         match self.policy {
@@ -135,13 +137,16 @@ impl Trim {
         let is_by_length = matches!(self.threshold, Threshold::Length(_));
         let read = read_by_all(&stream.read(), &groups)?;
         let end = if is_by_length { read } else { read.min(surplus) };
-        let (most, mut seen, mut removed) = (self.limited(surplus, node), 0_u64, 0_u64);
-        while seen < end && removed < most {
-            let size = (node - (gone % node + seen) % node).min(end - seen);
-            let ids = stream.read().ids(seen - removed..seen - removed + size)?;
+        let (len, mut seen, mut removed) = (stream.read().len(), 0_u64, 0_u64);
+        while seen < end && removed < surplus {
+            let size = (node - (gone % node + seen) % node).min(len - seen);
+            if self.limited(removed + size, node) < removed + size {
+                break;
+            }
+            let ids = stream.read().ids(seen - removed..end.min(seen + size) - removed)?;
             let mut acked = Vec::new();
             for id in ids {
-                if removed + (acked.len() as u64) < most
+                if removed + (acked.len() as u64) < surplus
                     && !is_referenced(&stream.read(), &groups, id)?
                 {
                     acked.push(id);

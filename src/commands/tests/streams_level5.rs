@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use resp::Reply;
+use storage::StreamId;
 
 use super::Keyspace;
+use crate::rdb;
 
 fn set_level(keyspace: &mut Keyspace, level: u32) {
     keyspace.commit(|txn| {
@@ -82,8 +85,8 @@ fn the_idle_index_covers_earlier_deliveries_and_leaves_no_rows() {
     assert_eq!(say(keyspace, "XNACK s g FAIL IDS 1 7"), "1");
     assert!(say(keyspace, "XINFO STREAM s FULL").contains("pel-count 1200 nacked-count 1"));
     assert_eq!(say(keyspace, "XGROUP DELCONSUMER s g a"), "1197");
-    assert_eq!(say(keyspace, "XTRIM s MAXLEN ~ 0 LIMIT 200 ACKED"), "200");
-    assert_eq!(say(keyspace, "XTRIM s MINID 2000 ACKED"), "997");
+    assert_eq!(say(keyspace, "XTRIM s MAXLEN ~ 0 LIMIT 200 ACKED"), "198");
+    assert_eq!(say(keyspace, "XTRIM s MINID 2000 ACKED"), "999");
     assert_eq!(say(keyspace, "XRANGE s - +"), "2-0 f v 7-0 f v 1100-0 f v");
     assert_eq!(say(keyspace, "XTRIM s MAXLEN 0 DELREF"), "3");
     assert_eq!(say(keyspace, "XGROUP DELCONSUMER s g b"), "0");
@@ -107,4 +110,51 @@ fn idempotent_ids_expire_by_log_time_and_leave_no_rows() {
     assert!(say(keyspace, "XINFO STREAM s").contains(expired));
     assert_ne!(say(keyspace, "XADD s IDMP p i * f v"), first);
     assert_eq!(group_rows(keyspace), rows_of_one);
+}
+
+#[test]
+fn a_trim_enters_only_nodes_that_fit_within_its_limit() {
+    for policy in ["DELREF", "ACKED"] {
+        let keyspace = &mut stream(250, 1);
+        set_level(keyspace, 5);
+        keyspace.ask("XGROUP DESTROY s g");
+        for (length, limit, removed) in [(240, 99, "0"), (0, 199, "100"), (20, 150, "130")] {
+            let line = format!("XTRIM s MAXLEN ~ {length} LIMIT {limit} {policy}");
+            assert_eq!(say(keyspace, &line), removed, "{line}");
+        }
+    }
+}
+
+#[test]
+fn the_idle_index_orders_the_greatest_delivery_times() {
+    let keyspace = &mut stream(2, 2);
+    set_level(keyspace, 5);
+    keyspace.commit(|txn| {
+        let mut stream = txn.stream(b"s")?;
+        let group = stream.read().group(&Bytes::from("g"))?.unwrap();
+        let consumer = stream.read().consumer(&group, &Bytes::from("a"))?.unwrap();
+        for (ms, time) in [(1, u64::MAX), (2, u64::MAX - 1)] {
+            stream.put_pending(&group, &consumer, StreamId { ms, seq: 0 }, (time, 1))?;
+        }
+        Ok(Reply::OK)
+    });
+    assert_eq!(keyspace.ask("XREADGROUP GROUP g a CLAIM 0 STREAMS s >"), Reply::NullArray);
+    assert_eq!(say(keyspace, "XGROUP DELCONSUMER s g a"), "2");
+    assert_eq!(group_rows(keyspace), Reply::Integer(1));
+}
+
+#[test]
+fn a_dump_is_restored_whole_at_level_5_and_only_converted_at_level_4() {
+    let (new, old) = (&mut stream(1, 1), &mut stream(1, 1));
+    set_level(new, 5);
+    new.ask("XNACK s g FAIL IDS 1 1");
+    let original = say(new, "XADD s IDMPAUTO p * f v");
+    let Reply::Bulk(payload) = new.ask("DUMP s") else { panic!("no payload") };
+    let restore = |payload: Bytes| ["RESTORE".into(), "copy".into(), "0".into(), payload];
+    assert_eq!(new.request(&restore(payload.clone())), Reply::OK);
+    assert_eq!(say(new, "XADD copy IDMPAUTO p * f v"), original);
+    assert_eq!(say(new, "XPENDING copy g - + 1"), "1-0  -1 1");
+    assert!(old.request(&restore(payload.clone())).is_error());
+    assert_eq!(old.request(&restore(rdb::portable(&payload))), Reply::OK);
+    assert_eq!(say(old, "XPENDING copy g"), "1 1-0 1-0 released 1");
 }

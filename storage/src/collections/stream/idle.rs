@@ -99,11 +99,13 @@ impl StreamMut<'_, '_> {
             let (mark, mut all) = (steps.held(), Vec::new());
             rows.for_each(deliveries, |key, delivery| {
                 steps.release_to(mark);
-                all.push((numbers::<1>(&delivery), StreamId::at_end_of(&key)));
+                // A dump can hold any time, and the greatest two have the same place in the index.
+                let [time] = numbers(&delivery);
+                all.push((time.min(Millis::MAX - 1), StreamId::at_end_of(&key)));
                 ControlFlow::Continue(())
             })?;
             all.sort_unstable();
-            let keys = all.into_iter().map(|(time, id)| idle_key(group, false, &row(time), id));
+            let keys = all.into_iter().map(|(time, id)| idle_key(group, false, &row([time]), id));
             insert_all(groups, keys.map(|key| (key, Vec::new())))
         })
     }
