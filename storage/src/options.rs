@@ -15,6 +15,10 @@ use crate::pace::Pace;
 use crate::usage::UsageTable;
 
 pub(crate) const MIB: usize = 1 << 20;
+/// A RocksDB option that starts each memtable insert at the previous one, which suits sorted write-backs. With an empty
+/// prefix, all rows share one hint. `memtable_insert_hint_per_batch` would only affect concurrent writers.
+pub(crate) const INSERT_HINT: &str = "memtable_insert_with_hint_prefix_extractor=fixed:0";
+
 /// Memtables beyond this only make their own lookups, and a restart, slower.
 const MEMTABLE_BYTES_MAX: usize = 256 * MIB;
 /// A drain of more than this gains nothing; what is not drained has to be applied again after a

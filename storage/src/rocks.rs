@@ -28,7 +28,7 @@ use crate::error::{Error, Result, damaged};
 use crate::fill::Fill;
 use crate::garbage::{DeadSpaces, DropDeadSpaces};
 use crate::layout::{FORMAT, FORMAT_KEY, ROOT_KEY};
-use crate::options::{MIB, Options, Shared};
+use crate::options::{INSERT_HINT, MIB, Options, Shared};
 use crate::pace::Pace;
 use crate::row::Column;
 
@@ -122,7 +122,6 @@ impl Rocks {
         };
         let mut writes = WriteOptions::default();
         writes.disable_wal(true);
-        writes.set_memtable_insert_hint_per_batch(true);
         let (reads, looks) = (ReadOptions::default(), reads_of_memory());
         let fill = Fill::new(shared);
         let rocks = Self {
@@ -534,9 +533,10 @@ fn family(
     partitioning: &Partitioning,
     dead: &Arc<ArcSwap<DeadSpaces>>,
 ) -> rocksdb::Options {
+    let extra = format!("bottommost_file_compaction_delay={LOWEST_FILES_REST_S};{INSERT_HINT}");
     let mut family = rocksdb::Options::default()
-        .get_options_from_string(format!("bottommost_file_compaction_delay={LOWEST_FILES_REST_S}"))
-        .expect("RocksDB has this option, which its binding lacks");
+        .get_options_from_string(extra)
+        .expect("RocksDB has these options, which its binding lacks");
     family.set_disable_auto_compactions(!options.background);
     let has_pages = name == Column::Pages.name();
     // To find one row a whole block is unpacked, so that must be cheap where rows are read one at a time.
