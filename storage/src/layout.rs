@@ -138,6 +138,8 @@ impl RowKey {
         if self.long.is_empty() { &self.short[..usize::from(self.len)] } else { &self.long }
     }
 
+    // Inlined so that parts of a fixed length are stored without calls to memcpy.
+    #[inline(always)]
     fn from_parts<const N: usize>(parts: [&[u8]; N]) -> Self {
         let len = parts.iter().map(|part| part.len()).sum::<usize>();
         let mut key = Self { short: [0; SHORT], len: 0, long: Vec::new() };

@@ -24,7 +24,7 @@ pub fn slots_between(one: &[u8], other: &[u8]) -> Range<u16> {
 /// The part of a key that decides its slot: what stands between the first `{` and the next `}`,
 /// unless that is empty.
 fn hash_tag(key: &[u8]) -> &[u8] {
-    let Some(open) = key.iter().position(|&byte| byte == b'{') else { return key };
+    let Some(open) = memchr::memchr(b'{', key) else { return key };
     let after = &key[open + 1..];
     match after.iter().position(|&byte| byte == b'}') {
         None | Some(0) => key,

@@ -367,6 +367,8 @@ impl<'a> View<'a> {
         Ok(found)
     }
 
+    // Inlined to avoid copying the large result.
+    #[inline(always)]
     fn find(&self, key: &[u8], is_use: bool) -> Result<Option<(Row, Entry)>> {
         self.steps().spend_on_key(key)?;
         let meta = RowKey::meta(self.space().unwrap_or_default(), key);
