@@ -256,14 +256,25 @@ impl Decoder {
     }
 
     /// Reads a type byte, a number and a line end from `position` on.
+    #[inline(always)]
     fn line(
         &mut self,
         buffer: &BytesMut,
         too_big: ProtocolError,
     ) -> Result<Option<Line>, ProtocolError> {
-        if let Some(line) = short_line(buffer, self.position) {
-            return Ok(Some(line));
+        match short_line(buffer, self.position) {
+            Some(line) => Ok(Some(line)),
+            None => self.search_line(buffer, too_big),
         }
+    }
+
+    /// Handles lines that are long, incomplete or malformed.
+    #[cold]
+    fn search_line(
+        &mut self,
+        buffer: &BytesMut,
+        too_big: ProtocolError,
+    ) -> Result<Option<Line>, ProtocolError> {
         let from = self.searched.max(self.position);
         let found = buffer.get(from..).and_then(|rest| memchr(b'\r', rest)).map(|at| from + at);
         let end = found.unwrap_or(buffer.len());
@@ -314,11 +325,20 @@ impl Decoder {
 
     /// Cuts the whole request off the buffer and slices it.
     fn cut(&mut self, buffer: &mut BytesMut) -> Request {
-        let frame = buffer.split_to(self.position).freeze();
-        let request = self.spans.iter().map(|&(start, end)| frame.slice(start..end)).collect();
+        let mut frame = buffer.split_to(self.position).freeze();
+        let mut request = Vec::with_capacity(self.spans.len());
+        if let Some((&(start, end), others)) = self.spans.split_last() {
+            for &(start, end) in others {
+                request.push(frame.slice(start..end));
+            }
+            // The last argument takes over the frame's reference, which saves two atomic operations.
+            frame.truncate(end);
+            frame.advance(start);
+            request.push(if start == end { Bytes::new() } else { frame });
+        }
         self.spans.clear();
         self.spans.shrink_to(SPANS_KEPT_MAX);
-        if frame.len() > RESERVE_BYTES_MAX.max(buffer.len()) {
+        if self.position > RESERVE_BYTES_MAX.max(buffer.len()) {
             // The remainder must not keep a large allocation alive.
             *buffer = BytesMut::from(&buffer[..]);
         }
@@ -375,6 +395,7 @@ struct Line {
 
 /// Counts and lengths of up to six digits, that is all but a few, without a search. `None` leaves
 /// the line to the thorough way.
+#[inline(always)]
 fn short_line(buffer: &[u8], position: usize) -> Option<Line> {
     let digits = buffer.get(position + 1..)?;
     let mut number = 0;

@@ -84,6 +84,7 @@ pub(crate) fn header(kind: u8, number: i64, out: &mut BytesMut) {
     match number {
         0..10 => out.extend_from_slice(&[kind, digit(1), b'\r', b'\n']),
         10..100 => out.extend_from_slice(&[kind, digit(10), digit(1), b'\r', b'\n']),
+        100..1000 => out.extend_from_slice(&[kind, digit(100), digit(10), digit(1), b'\r', b'\n']),
         _ => long_header(kind, number, out),
     }
 }
@@ -178,6 +179,15 @@ mod tests {
         let mut out = BytesMut::new();
         encode(reply, protocol, &mut out);
         String::from_utf8(out.to_vec()).expect("text")
+    }
+
+    #[test]
+    fn headers_of_every_width_are_decimal() {
+        for number in (-11..1100).chain([i64::MIN, i64::MAX]) {
+            let mut out = BytesMut::new();
+            header(b':', number, &mut out);
+            assert_eq!(out, format!(":{number}\r\n"));
+        }
     }
 
     fn pair() -> Vec<(Reply, Reply)> {

@@ -125,24 +125,32 @@ impl Reply {
 
     /// What it takes in memory: itself, the replies in it, and their bytes. All versions and machines count
     /// alike, because requests of the log are charged for it.
+    #[inline]
     pub fn held_bytes(&self) -> usize {
         const ITSELF: usize = 64;
+        match self {
+            Reply::Bulk(bytes) | Reply::BigNumber(bytes) => ITSELF + bytes.len(),
+            Reply::Verbatim { text, .. } => ITSELF + text.len(),
+            Reply::Simple(text) => ITSELF + text.len(),
+            Reply::Error(ReplyError::Raw(text)) => ITSELF + text.len(),
+            _ => ITSELF + self.nested_bytes(),
+        }
+    }
+
+    /// The recursive part of [`Self::held_bytes`], kept separate so that the rest can be inlined.
+    #[inline(never)]
+    fn nested_bytes(&self) -> usize {
         let all = |replies: &[Reply]| replies.iter().map(Reply::held_bytes).sum::<usize>();
         let pairs = |pairs: &[(Reply, Reply)]| {
             pairs.iter().map(|(one, other)| one.held_bytes() + other.held_bytes()).sum::<usize>()
         };
-        ITSELF
-            + match self {
-                Reply::Bulk(bytes) | Reply::BigNumber(bytes) => bytes.len(),
-                Reply::Verbatim { text, .. } => text.len(),
-                Reply::Simple(text) => text.len(),
-                Reply::Error(ReplyError::Raw(text)) => text.len(),
-                Reply::Array(replies) | Reply::Set(replies) | Reply::Push(replies) => all(replies),
-                Reply::Map(those) | Reply::Pairs(those) | Reply::ByKey(those) => pairs(those),
-                Reply::Attribute { attributes, reply } => pairs(attributes) + reply.held_bytes(),
-                Reply::ByProtocol(both) => all(&both[..]),
-                _ => 0,
-            }
+        match self {
+            Reply::Array(replies) | Reply::Set(replies) | Reply::Push(replies) => all(replies),
+            Reply::Map(those) | Reply::Pairs(those) | Reply::ByKey(those) => pairs(those),
+            Reply::Attribute { attributes, reply } => pairs(attributes) + reply.held_bytes(),
+            Reply::ByProtocol(both) => all(&both[..]),
+            _ => 0,
+        }
     }
 
     /// The reply to a write together with its log index, as the attribute `index`.
