@@ -33,7 +33,8 @@ def total_instructions(profile: Path) -> int:
 
 def count(program: Binary, start: Callable[[Launcher, str], Server], args: Namespace) -> None:
     data = DataSet(args.keys, args.value_bytes)
-    with launcher(args.port, args.set) as launch:
+    # Under callgrind, every write would be slow enough for the slow log.
+    with launcher(args.port, ["log.slower_than_us=-1", *args.set]) as launch:
         pipes = f"--vgdb-prefix={launch.directory}/vgdb"
         launch.wrapper = [
             *("valgrind", "--quiet", "--tool=callgrind", "--fair-sched=yes", "--instr-atstart=no"),
