@@ -46,7 +46,7 @@ use super::{Client, Server, monitor, tracking};
 use crate::export::{feed, redis_replicas};
 use crate::read::consistency;
 use crate::session::{Door, Gatekeeper};
-use talus_commands::verbs::{AdminVerb, LogKind, LogVerb};
+use talus_commands::verbs::{AdminVerb, LogKind::Slow, LogVerb};
 
 pub use blocked::{Blocked, Unblock, Waiting, unblocked};
 pub use config::reload_settings;
@@ -114,11 +114,9 @@ pub async fn carry_out(server: &Arc<Server>, client: &Arc<Client>, verb: AdminVe
         Verb::Pika(verb) => pika::pika(server, client, verb).await,
         Verb::KillScripts(kind) => server.scripts.kill(kind).into(),
         Verb::FunctionStats => scripts::function_stats(server).await.into(),
-        Verb::SlowlogGet { count } => {
-            slowlog::carry_out(server, LogKind::Slow, LogVerb::Get(count))
-        }
-        Verb::SlowlogLen => slowlog::carry_out(server, LogKind::Slow, LogVerb::Len),
-        Verb::SlowlogReset => slowlog::carry_out(server, LogKind::Slow, LogVerb::Reset),
+        Verb::SlowlogGet { count } => slowlog::carry_out(server, Slow, LogVerb::Get(count)),
+        Verb::SlowlogLen => slowlog::carry_out(server, Slow, LogVerb::Len),
+        Verb::SlowlogReset => slowlog::carry_out(server, Slow, LogVerb::Reset),
         Verb::CommandLog(kind, verb) => slowlog::carry_out(server, kind, verb),
         Verb::HotKeys(verb) => server.key_profiler.carry_out(verb).into(),
         Verb::LatencyLatest => latency::latest(server),
