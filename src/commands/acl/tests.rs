@@ -31,9 +31,8 @@ fn sketch_categories_apply_from_level_5() {
 
 #[test]
 fn rules_for_newer_commands_need_level_5_and_the_right_spelling() {
-    let admin = user("+@all");
     let error = |rule: &str, level: u32| {
-        let changed = admin.with(&words(rule), Defaults { level, ..Defaults::STORED });
+        let changed = user("+@all").with(&words(rule), Defaults { level, ..Defaults::STORED });
         changed.err().map(|error| error.to_string())
     };
     for rule in ["-delex", "-hotkeys", "-commandlog|get", "-script|show"] {
