@@ -550,7 +550,7 @@ impl Command {
         ];
         let own = self.category.or(self.group.category());
         let own = own.filter(|_| !matches!(self.handler, Handler::Container));
-        Category::ALL.into_iter().filter(move |category| {
+        Category::SUPPORTED.iter().copied().filter(move |category| {
             own == Some(*category)
                 || self.extra_categories.contains(category)
                 || has.contains(&(true, *category))

@@ -247,7 +247,7 @@ pub enum Category {
 
 impl Category {
     /// Every category that has commands.
-    pub const ALL: [Self; 27] = [
+    pub const SUPPORTED: &[Self] = &[
         Self::Keyspace,
         Self::Read,
         Self::Write,
@@ -276,6 +276,9 @@ impl Category {
         Self::TopK,
         Self::TDigest,
     ];
+
+    /// The categories of feature level 4. The length is part of the released API; see [`Self::SUPPORTED`].
+    pub const ALL: [Self; 24] = *Self::SUPPORTED.first_chunk().expect("the list only grows");
 
     /// Its name, without the `@`.
     pub const fn name(self) -> &'static str {

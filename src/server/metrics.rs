@@ -219,7 +219,7 @@ const ROWS: &[Row] = rows! { node:
     /// Keys, in all databases
     Gauge store_keys = node.store.dbs.iter().map(|db| db.keys).sum::<u64>();
     /// Keys by database and type
-    Gauge keys["db", "type"] = Vec::from_iter(node.store.dbs.iter().flat_map(keys));
+    Gauge keys["db", "type"] = Vec::from_iter(node.store.keys_by_type.iter().map(keys));
     /// Keys that will expire
     Gauge keys_expiring["db"] = Vec::from_iter(node.store.dbs.iter().map(expiring));
     /// Expired keys that were removed
@@ -423,9 +423,8 @@ fn requests(routes: &[Arc<Route>]) -> Vec<Series> {
     asked.map(|route| Series::new([&route.first()], route.requests() as f64)).collect()
 }
 
-fn keys(db: &DbStats) -> impl Iterator<Item = Series> {
-    let kinds = db.kinds.iter().filter(|(_, keys)| *keys > 0);
-    kinds.map(|(kind, keys)| Series::new([&db.db, &kind.name()], *keys as f64))
+fn keys(((db, kind), count): (&(u32, storage::Kind), &u64)) -> Series {
+    Series::new([db, &kind.name()], *count as f64)
 }
 
 fn expiring(db: &DbStats) -> Series {

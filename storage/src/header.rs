@@ -17,7 +17,7 @@ const ENCODING: u8 = 0x0f;
 const EMBSTR_BYTES_MAX: usize = 44;
 
 /// What a key holds.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
     /// A string of bytes.
     String,
@@ -46,12 +46,8 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// How many of [`Kind::ALL`] exist below feature level 5.
-    #[doc(hidden)]
-    pub const BASE_COUNT: usize = 9;
-
-    /// All there are.
-    pub const ALL: [Self; 12] = [
+    /// Every type, in the order of the discriminants.
+    pub const SUPPORTED: &[Self] = &[
         Self::String,
         Self::List,
         Self::Set,
@@ -65,6 +61,9 @@ impl Kind {
         Self::TopK,
         Self::TDigest,
     ];
+
+    /// The types of feature level 4. The length is part of the released API; see [`Self::SUPPORTED`].
+    pub const ALL: [Self; 9] = *Self::SUPPORTED.first_chunk().expect("the list only grows");
 
     /// Whether its values are bytes, inline or in chunks. The others are elements in pages.
     pub fn is_bytes(self) -> bool {
@@ -91,7 +90,7 @@ impl Kind {
 
     fn decode(byte: u8) -> Result<Self> {
         let code = byte ^ FORMAT_2;
-        let kind = usize::from(code).checked_sub(1).and_then(|index| Self::ALL.get(index));
+        let kind = usize::from(code).checked_sub(1).and_then(|index| Self::SUPPORTED.get(index));
         kind.copied().ok_or_else(|| damaged("header", format!("first byte {byte:#04x}")))
     }
 
@@ -178,8 +177,7 @@ pub(crate) fn integer(value: &[u8]) -> Option<i64> {
         [b'1'..=b'9', rest @ ..] => rest.len() < 19 && rest.iter().all(u8::is_ascii_digit),
         _ => false,
     };
-    let text = std::str::from_utf8(value).ok().filter(|_| canonical)?;
-    text.parse().ok()
+    if canonical { std::str::from_utf8(value).ok()?.parse().ok() } else { None }
 }
 
 /// The deadline of what does not expire.
@@ -276,6 +274,7 @@ pub(crate) struct Entry {
 
 impl Entry {
     /// Reads the value of a row of `meta`.
+    #[inline(always)]
     pub fn decode(value: &[u8]) -> Result<Self> {
         let mut rest = Reader(value);
         let kind = Kind::decode(rest.byte()?)?;
@@ -395,7 +394,9 @@ mod tests {
         let home = |generation| Home { slot: 3, space: 70_000, generation };
         let all = Some(FieldDeadlines { first: Some(3), last: Some(4) });
         let none = Some(FieldDeadlines { first: None, last: None });
-        for (kind, encoding) in Kind::ALL.into_iter().zip(Encoding::ALL.into_iter().cycle()) {
+        for (kind, encoding) in
+            Kind::SUPPORTED.iter().copied().zip(Encoding::ALL.into_iter().cycle())
+        {
             let inline = if kind.is_bytes() { 3 } else { 0x6162 };
             for (deadline, fields, fence, body, size) in [
                 (None, None, 0, Body::Inline(10), inline),

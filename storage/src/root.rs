@@ -25,7 +25,7 @@ pub(crate) struct Space {
     /// The number its rows carry. Never used again once the database is flushed.
     pub id: u32,
     /// Keys of each kind, including those that have ended but are not yet removed.
-    pub kinds: [u64; Kind::ALL.len()],
+    pub kinds: [u64; Kind::SUPPORTED.len()],
     /// Keys with a deadline, counted in the same way.
     pub deadlines: u64,
     /// Hashes with fields that have a deadline, counted in the same way.
@@ -64,8 +64,8 @@ impl Space {
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.id.to_be_bytes());
         let used = self.kinds.iter().rposition(|keys| *keys > 0).map_or(0, |last| last + 1);
-        for (number, keys) in (1..=used.max(Kind::BASE_COUNT)).zip(self.kinds) {
-            let flag = if (Kind::BASE_COUNT..used).contains(&number) { MORE_KINDS } else { 0 };
+        for (number, keys) in (1..=used.max(Kind::ALL.len())).zip(self.kinds) {
+            let flag = if (Kind::ALL.len()..used).contains(&number) { MORE_KINDS } else { 0 };
             out.extend_from_slice(&(keys | flag).to_be_bytes());
         }
         out.extend_from_slice(&self.deadlines.to_be_bytes());
@@ -75,11 +75,11 @@ impl Space {
 
     /// Reads that.
     pub fn decode(reader: &mut Reader<'_>) -> Result<Self> {
-        let (id, mut kinds) = (reader.u32()?, [0; Kind::ALL.len()]);
+        let (id, mut kinds) = (reader.u32()?, [0; Kind::SUPPORTED.len()]);
         for (number, keys) in (1_usize..).zip(&mut kinds) {
             let word = reader.u64()?;
             *keys = word & !MORE_KINDS;
-            if number >= Kind::BASE_COUNT && word & MORE_KINDS == 0 {
+            if number >= Kind::ALL.len() && word & MORE_KINDS == 0 {
                 break;
             }
         }

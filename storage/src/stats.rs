@@ -1,5 +1,6 @@
 //! Figures about a store, for INFO and metrics.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::Millis;
@@ -15,7 +16,7 @@ pub struct DbStats {
     pub db: u32,
     /// Its keys, including those that have expired but are not yet removed.
     pub keys: u64,
-    /// How many are of each kind.
+    /// How many have each type of feature level 4. [`Stats::keys_by_type`] covers all types.
     pub kinds: [(Kind, u64); Kind::ALL.len()],
     /// Keys with a deadline.
     pub deadlines: u64,
@@ -30,6 +31,8 @@ pub struct DbStats {
 pub struct Stats {
     /// Databases with keys, in order.
     pub dbs: Vec<DbStats>,
+    /// The nonzero key counts by database and type.
+    pub keys_by_type: BTreeMap<(u32, Kind), u64>,
     /// Bytes that wait for a drain.
     pub dirty_bytes: u64,
     /// Rows that wait for a drain.
@@ -93,6 +96,9 @@ impl Stats {
     /// Adds those of another store of this node.
     pub fn add(&mut self, other: &Self) {
         other.dbs.iter().for_each(|db| db.add_to(&mut self.dbs));
+        for (group, keys) in &other.keys_by_type {
+            *self.keys_by_type.entry(*group).or_default() += keys;
+        }
         self.dirty_bytes += other.dirty_bytes;
         self.dirty_rows += other.dirty_rows;
         self.memtable_bytes += other.memtable_bytes;
@@ -159,6 +165,8 @@ impl Store {
         let published = core.read();
         (stats.commits, stats.drains) = (published.commits, published.drains);
         for (db, space) in published.root.spaces.iter().filter(|(_, space)| space.keys() > 0) {
+            let counts = Kind::SUPPORTED.iter().map(|kind| (*db, *kind)).zip(space.kinds);
+            stats.keys_by_type.extend(counts.filter(|(_, keys)| *keys > 0));
             let kinds = Kind::ALL.map(|kind| (kind, space.kinds[kind as usize]));
             stats.dbs.push(DbStats {
                 db: *db,

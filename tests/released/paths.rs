@@ -105,3 +105,7 @@ const _: () = {
         is_refusal, provider, refusal}; }
     { use talus::tls::flaws::{Flaw, of}; }
 };
+
+// The length of a released array is part of its type.
+const _: [storage::Kind; 9] = storage::Kind::ALL;
+const _: [talus::commands::Category; 24] = talus::commands::Category::ALL;

@@ -193,7 +193,8 @@ impl Parse for Cat {
 impl Local for Cat {
     fn answer(&self) -> Result<Reply, ReplyError> {
         let Some(wanted) = self.0 else {
-            return Ok(Reply::Array(Category::ALL.map(|it| Reply::bulk(it.name())).into()));
+            let names = Category::SUPPORTED.iter().map(|it| Reply::bulk(it.name()));
+            return Ok(Reply::Array(names.collect()));
         };
         let rows = crate::all().flat_map(|row| std::iter::once(row).chain(row.subcommands));
         let rows = rows.filter(|row| row.categories().any(|category| category == wanted));

@@ -80,7 +80,7 @@ impl Read for ClusterScan {
 }
 
 fn check_type(name: &[u8]) -> Result<(), ReplyError> {
-    if Kind::ALL.iter().any(|kind| name.eq_ignore_ascii_case(kind.name().as_bytes())) {
+    if Kind::SUPPORTED.iter().any(|kind| name.eq_ignore_ascii_case(kind.name().as_bytes())) {
         return Ok(());
     }
     Err(refuse(format!("ERR unknown type name '{}'", name[..name.len().min(128)].escape_ascii())))

@@ -97,8 +97,9 @@ impl Watch {
             b"prefix" if self.prefixes.len() < PREFIXES_MAX => self.prefixes.push(value),
             b"prefix" => return Err(refuse(format!("ERR more than {PREFIXES_MAX} prefixes"))),
             b"type" => {
-                let kind = Kind::ALL
-                    .into_iter()
+                let kind = Kind::SUPPORTED
+                    .iter()
+                    .copied()
                     .find(|it| value.eq_ignore_ascii_case(it.name().as_bytes()));
                 let kind = kind.ok_or_else(|| refuse("ERR unknown type name"))?;
                 self.kinds.retain(|known| *known != kind);

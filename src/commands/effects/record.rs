@@ -91,7 +91,7 @@ fn recorded(request: Reply, notes: &mut &[u8], db: &mut u32) -> Option<Recorded>
     let &[_, kind, len] = notes.split_off(..3)? else { return None };
     Some(Recorded {
         db: *db,
-        kind: kind.checked_sub(1).and_then(|at| Kind::ALL.get(usize::from(at)).copied()),
+        kind: kind.checked_sub(1).and_then(|at| Kind::SUPPORTED.get(usize::from(at)).copied()),
         event: String::from_utf8(notes.split_off(..usize::from(len))?.to_vec()).ok()?,
         request,
     })

@@ -62,8 +62,8 @@ impl<const DESCENDING: bool> Read for KeyRange<DESCENDING> {
 }
 
 fn kind(args: &mut Args<'_>) -> Result<Kind, ReplyError> {
-    let known = if args.has_new_options() { Kind::ALL.len() } else { Kind::BASE_COUNT };
-    let named = Kind::ALL.into_iter().take(known).find(|kind| args.keyword(kind.name()));
+    let known = if args.has_new_options() { Kind::SUPPORTED } else { &Kind::ALL[..] };
+    let named = known.iter().copied().find(|kind| args.keyword(kind.name()));
     named.ok_or_else(|| refuse("ERR invalid DB type"))
 }
 

@@ -69,8 +69,8 @@ pub fn write_parts(of: &ModuleType, parts: Vec<Dumped>, output: &mut Output<'_>)
 
 pub(super) fn read(input: &mut Input<'_>) -> Option<Value> {
     // Steps are calibrated from feature level 5, which also adds the newer types.
-    let kinds = if input.steps.is_calibrated() { Kind::ALL.len() } else { Kind::BASE_COUNT };
-    let of = known(input.length()?).filter(|of| (of.kind as usize) < kinds)?;
+    let kinds = if input.steps.is_calibrated() { Kind::SUPPORTED } else { &Kind::ALL[..] };
+    let of = known(input.length()?).filter(|of| kinds.contains(&of.kind))?;
     let mut parts = Vec::new();
     loop {
         input.steps.spend(ELEMENT_STEPS).ok()?;

@@ -301,7 +301,7 @@ fn pack(index: u64, touched: &Touched, attempts: &[Attempt]) -> Changed {
 }
 
 fn unpack(changed: Changed) -> (Touched, Vec<Attempt>) {
-    let kind = |number: u32| Kind::ALL.get(number.checked_sub(1)? as usize).copied();
+    let kind = |number: u32| Kind::SUPPORTED.get(number.checked_sub(1)? as usize).copied();
     let mut touched = Touched::default();
     for it in changed.changes {
         let KeyChange { db, author, size, size_before, has_new_deadline, .. } = it;

@@ -8,7 +8,7 @@ use futures::future::join_all;
 use proto::node::v1::cluster_client::ClusterClient;
 use raft::{NodeId, ShardId};
 use serde::{Deserialize, Serialize};
-use storage::{DbStats, Kind};
+use storage::{DbStats, Kind, Stats};
 
 use super::{Route, Shards};
 use crate::Replica;
@@ -45,7 +45,7 @@ pub struct Held {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Counts {
     db: u32,
-    kinds: [u64; Kind::BASE_COUNT],
+    kinds: [u64; Kind::ALL.len()],
     /// The types of feature level 5. Older versions neither send nor read this field.
     #[serde(default)]
     more_kinds: Vec<u64>,
@@ -68,10 +68,11 @@ impl Held {
         let stats = store.stats();
         let counts = |it: &DbStats| {
             let DbStats { db, deadlines, mean_deadline, field_deadlines, .. } = *it;
+            let count = |kind: &Kind| stats.keys_by_type.get(&(db, *kind)).copied().unwrap_or(0);
             Counts {
                 db,
-                kinds: std::array::from_fn(|at| it.kinds[at].1),
-                more_kinds: it.kinds[Kind::BASE_COUNT..].iter().map(|(_, keys)| *keys).collect(),
+                kinds: it.kinds.map(|(_, keys)| keys),
+                more_kinds: Kind::SUPPORTED[Kind::ALL.len()..].iter().map(count).collect(),
                 deadlines,
                 mean_deadline,
                 field_deadlines,
@@ -87,13 +88,22 @@ impl Held {
         }
     }
 
+    /// Statistics that contain only its key counts.
+    pub(crate) fn key_stats(&self) -> Stats {
+        let counts = self.dbs.iter().flat_map(|it| {
+            let groups = Kind::SUPPORTED.iter().map(move |kind| (it.db, *kind));
+            groups.zip(it.kinds.iter().chain(&it.more_kinds).copied())
+        });
+        let keys_by_type = counts.filter(|(_, keys)| *keys > 0).collect();
+        Stats { dbs: self.dbs().collect(), keys_by_type, ..Stats::default() }
+    }
+
     /// Its databases.
     pub fn dbs(&self) -> impl Iterator<Item = DbStats> {
         self.dbs.iter().map(|it| {
             let Counts { db, deadlines, mean_deadline, field_deadlines, .. } = *it;
-            let mut counts = it.kinds.iter().chain(&it.more_kinds).copied();
-            let keys = counts.clone().sum();
-            let kinds = Kind::ALL.map(|kind| (kind, counts.next().unwrap_or(0)));
+            let keys = it.kinds.iter().chain(&it.more_kinds).sum();
+            let kinds = Kind::ALL.map(|kind| (kind, it.kinds[kind as usize]));
             DbStats { db, keys, kinds, deadlines, mean_deadline, field_deadlines }
         })
     }
