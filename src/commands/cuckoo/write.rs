@@ -144,9 +144,9 @@ impl<const NX: bool> Insert<NX> {
             return Ok(Reply::Integer(0));
         }
         Ok(match filter.insert(view, item)? {
-            is_added if NX => Reply::Integer(if is_added { 1 } else { -1 }),
+            true if NX => Reply::Integer(1),
             true => Reply::Bool(true),
-            false => Reply::by_protocol(Reply::Integer(-1), Reply::Bool(false)),
+            false => Reply::Integer(-1),
         })
     }
 }

@@ -248,6 +248,15 @@ fn level_4_knows_neither_the_commands_nor_the_dumps() {
 }
 
 #[test]
+fn a_truncated_top_k_dump_is_not_charged_for_its_claimed_size() {
+    let header = crate::sketches::encode_words([10_000_000, 1, 1, 0.9_f64.to_bits(), 0]);
+    let steps = storage::Steps::at_level(COMPATIBILITY_LEVEL);
+    steps.grant(1000);
+    assert!((top_k::TYPE.restore)(&[Dumped::Buffer(header.into())], &steps).is_none());
+    assert_eq!(steps.exceeded(), None);
+}
+
+#[test]
 fn a_damaged_dump_is_refused_or_works() {
     for (of, [fill, usage]) in [cuckoo::TYPE, top_k::TYPE, t_digest::TYPE].into_iter().zip(SAMPLES)
     {

@@ -29,7 +29,8 @@ pub const TYPE: ModuleType = ModuleType {
 
 fn restore(parts: &[Dumped], steps: &Steps) -> Option<Bytes> {
     let blob = sketches::dumped_blob(parts)?;
-    let header = Some(Header::decode(blob)).filter(Header::is_valid)?;
+    let header = Some(Header::decode(blob))
+        .filter(|it| it.is_valid() && it.layout().end() <= blob.len() as u64)?;
     steps.spend(header.k * VALIDATE_RECORD_STEPS).ok()?;
     header.layout().is_valid(blob).then(|| blob.clone())
 }
