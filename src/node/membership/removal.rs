@@ -3,13 +3,13 @@
 //! The leader sends nothing more to a member once it is removed, so that this may never hear of it
 //! and would only miss its leader. While it does, it asks the members it knows: a membership that is
 //! newer than its own, committed, and does not name it, settles the matter, for an id is never
-//! given twice.
+//! given twice. A joining node also replays memberships from before its admission; those prove nothing.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use raft::Status;
+use raft::{FOUNDER_MAX, Status};
 
 use crate::api::backend::{Report, ask_member};
 use talus_server::{Barred, Replica, Server};
@@ -43,13 +43,22 @@ pub(crate) async fn watch(server: Arc<Server>) {
 
 async fn was_removed(replica: &Replica) -> bool {
     let own = replica.consensus.status();
-    if knows_of_it(&own) {
-        return true;
-    }
     let others = own.members.iter().filter(|(id, _)| **id != own.node);
     let reports = join_all(others.map(|(id, node)| ask_member(replica, *id, node))).await;
     let cluster = replica.identity.cluster().to_string();
-    reports.iter().flatten().any(|report| report.proves(&cluster, &own))
+    is_removed(&own, &cluster, &Vec::from_iter(reports.into_iter().flatten()))
+}
+
+/// Decides by the newest membership that this node or one of its peers knows.
+fn is_removed(own: &Status, cluster: &str, reports: &[Report]) -> bool {
+    let listing =
+        reports.iter().filter(|it| it.cluster == cluster && it.members.contains(&own.node));
+    let last_listed = listing.map(|it| it.membership_index).max();
+    // The ID of a joined node is the index of an entry that precedes its admission.
+    let allocated = Some(own.node).filter(|id| *id > FOUNDER_MAX && !own.members.contains_key(id));
+    let proofs = reports.iter().filter(|it| it.proves(cluster, own)).map(|it| it.membership_index);
+    let last_omitted = proofs.chain(knows_of_it(own).then_some(own.membership_index)).max();
+    last_omitted > last_listed.max(allocated)
 }
 
 /// Whether the entry that removes this node has come to it.
@@ -89,6 +98,34 @@ mod tests {
         assert!(!Report { applied: 11, ..report.clone() }.proves("c", &own));
         assert!(!Report { membership_index: 5, ..report.clone() }.proves("c", &own));
         assert!(!Report { members: vec![1, 3], ..report }.proves("c", &own));
+    }
+
+    #[test]
+    fn memberships_before_the_admission_are_no_removal() {
+        let at = |index| {
+            let members = [(1, Node::default())].into();
+            Status {
+                node: 641,
+                applied: index,
+                membership_index: index,
+                members,
+                ..Status::default()
+            }
+        };
+        let report = |index, members: &[u64]| Report {
+            cluster: "c".into(),
+            applied: index,
+            membership_index: index,
+            members: members.to_vec(),
+            ..Report::default()
+        };
+        assert!(!is_removed(&at(20), "c", &[]), "it is replaying the log");
+        assert!(!is_removed(&at(20), "c", &[report(500, &[1])]), "the peer lags too");
+        assert!(!is_removed(&at(642), "c", &[report(643, &[1, 641])]), "another node joined first");
+        assert!(is_removed(&at(20), "c", &[report(643, &[1, 641]), report(700, &[1])]));
+        assert!(is_removed(&at(700), "c", &[report(643, &[1, 641])]));
+        assert!(is_removed(&at(700), "c", &[]));
+        assert!(is_removed(&Status { node: 3, ..at(2) }, "c", &[]), "a founder's ID is no index");
     }
 
     #[test]
