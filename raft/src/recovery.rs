@@ -11,8 +11,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use openraft::raft::AppendEntriesRequest;
 
+use crate::adapter::committed;
 use crate::consensus::Consensus;
-use crate::machine::{Checkpointer, StateMachine};
+use crate::log::ShardLogReader;
+use crate::machine::{Checkpointer, Committed, StateMachine};
 use crate::mutant::Mutant;
 use crate::record::Applied;
 use crate::types::{LogId, Membership, Node, NodeId, SnapshotMeta, StoredMembership, Vote};
@@ -66,17 +68,40 @@ impl<S: StateMachine> Consensus<S> {
         end.await.map_err(failed)
     }
 
+    /// Collects what `pick` returns for the entries of this replica's `log` that are not applied, committed or not.
+    pub async fn scan_unapplied<T>(
+        &self,
+        log: ShardLogReader,
+        pick: impl Fn(&Committed) -> Option<T>,
+    ) -> io::Result<Vec<T>> {
+        let end = self.log_end().await?.last.map_or(0, |id| id.index + 1);
+        let (mut next, mut picked) = (self.applied() + 1, Vec::new());
+        while next < end {
+            let entries = log.read_first(next, end).await?;
+            next += entries.len() as u64;
+            picked.extend(entries.into_iter().filter_map(|entry| pick(&committed(entry))));
+        }
+        Ok(picked)
+    }
+
     /// Commits and applies the whole local log. The lost leader may have acknowledged any entry in it.
     pub async fn commit_log(&self) -> io::Result<()> {
+        self.commit_log_up_to(u64::MAX).await
+    }
+
+    /// Like [`commit_log`](Self::commit_log), but leaves the entries after `index_max` uncommitted.
+    pub async fn commit_log_up_to(&self, index_max: u64) -> io::Result<()> {
         let LogEnd { term, last, .. } = self.log_end().await?;
-        let index = last.map_or(0, |id| id.index);
+        let index = last.map_or(0, |id| id.index).min(index_max);
         if self.applied() >= index || Mutant::RecoverySkipsLogTail.is_on() {
             return Ok(());
         }
+        let commit = self.raft().with_raft_state(move |state| state.log_ids.get(index));
+        let commit = commit.await.map_err(failed)?.ok_or_else(changed)?;
         let request = AppendEntriesRequest {
             vote: Vote::new_committed(term + 1, NO_MEMBER),
             prev_log_id: last,
-            leader_commit: last,
+            leader_commit: Some(commit),
             entries: Vec::new(),
         };
         if self.raft().append_entries(request).await.map_err(failed)?.is_err() {
@@ -152,9 +177,11 @@ mod tests {
         assert_eq!(consensus.log_end().await.expect("it runs").last, Some(id(5)));
         assert!(consensus.applied() <= 2);
 
+        consensus.commit_log_up_to(3).await.expect("committed");
+        assert_eq!(consensus.applied(), 3);
         consensus.commit_log().await.expect("committed");
         assert_eq!(consensus.applied(), 5);
-        eventually("the new term", || consensus.status().term == 4).await;
+        eventually("the new term", || consensus.status().term == 5).await;
         assert_eq!(consensus.status().leader, None);
         assert!(append(Vec::new()).await.expect("it runs").is_err());
     }

@@ -1,10 +1,16 @@
 //! Recovery of individual shards that have lost their quorum.
 
+use openraft::storage::RaftLogStorageExt;
+use raft::ShardId;
+use raft::log::{Wal, WalOptions};
+use raft::types::{Entry, LogId, Payload, Types};
+use talus_replication::keyspace::{Keyspace, split};
+
 use super::backup::Backups;
 use super::backup_archives::await_archives;
 use super::backup_shards::start;
 use super::shards::{await_steady, await_votes, play, replicas_in, with_a_bystander};
-use super::shards_faults::with_a_spare;
+use super::shards_faults::{of_shard, with_a_spare};
 use crate::processes::{Cluster, Node, until};
 
 fn move_replica(cluster: &Cluster, shard: &str, from: usize, to: usize) {
@@ -128,6 +134,58 @@ fn an_outdated_survivor_supplies_a_missed_child_unless_the_newer_archive_is_chos
     });
     node.expect(&["recover", "--unsafe", "--from-backup", "8192"], 0, &["from backup"]);
     play(&mut node.client().unwrap(), "MGET a b c → 2 1 1 \n DBSIZE → 3 \n INCR c → 2");
+}
+
+/// Appends an uncommitted split to a stopped node's log of shard 0, at an index that the other nodes do not reach.
+fn append_split(node: &Node, at: u16) {
+    let (wal, found) = Wal::open(&node.dir().join("life-1/log"), WalOptions::default()).unwrap();
+    let shard = ShardId::from_slot(0);
+    let LogId { leader_id, index: last } = found[&shard].last.unwrap();
+    let blank = |index| Entry { log_id: LogId { leader_id, index }, payload: Payload::Blank };
+    let mut entries = Vec::from_iter((last + 1..last + 5000).map(blank));
+    entries.last_mut().unwrap().payload = Payload::Normal(split::entry(at).into());
+    let mut log = wal.shard(shard, None);
+    let append = RaftLogStorageExt::<Types<Keyspace>>::blocking_append(&mut log, entries);
+    tokio::runtime::Runtime::new().unwrap().block_on(append).unwrap();
+    wal.close();
+}
+
+/// The survivor of shard 0 has logged a split at slot `at`. The shard really split at 4096, and that child is healthy.
+fn recover_with_an_overwritten_split(at: u16) {
+    let mut cluster = with_a_spare(&[]);
+    cluster.join(&[]);
+    await_votes(&cluster);
+    assert_eq!(cluster.nodes[0].say("MSET a 1 b 1 c 1"), "OK");
+    play(&mut cluster.nodes[2].client().unwrap(), "MGET a b c → 1 1 1 \n SAVE → OK");
+    cluster.nodes[2].kill();
+    append_split(&cluster.nodes[2], at);
+    cluster.wait_for("the split", |it| it.nodes[0].cli(&["split", "--at", "4096"]).0 == 0);
+    move_replica(&cluster, "4096", 2, 4);
+    move_replica(&cluster, "0", 1, 3);
+    cluster.wait_for("the old replica to go", |it| replicas_in(&it.nodes[1]) == 2);
+    await_reply(&cluster.nodes[0], "SET c 2", "OK");
+    [3, 0].into_iter().for_each(|lost| cluster.nodes.remove(lost).kill());
+    cluster.nodes[1].restart();
+    cluster.wait_for("the survivors", |it| it.nodes.iter().all(|it| it.say("GET a") == "1"));
+
+    cluster.nodes[0].expect(&["recover", "--unsafe"], 0, &["shard 0 (slots 0-4095)"]);
+    let votes = |node: &Node| [0, 4096, 8192].map(|first| of_shard(node, "votes", first));
+    cluster.wait_for("full replication", |it| {
+        it.nodes.iter().all(|it| votes(it) == [Some(1.0); 3] && replicas_in(it) == 3)
+    });
+    await_steady(&cluster, 3);
+    cluster.assert_equal_digests();
+    cluster.nodes.iter().for_each(|it| assert_eq!(it.say("MGET a b c"), "1 1 2"));
+}
+
+#[test]
+fn an_overwritten_split_creates_no_outdated_replica_of_a_healthy_child() {
+    recover_with_an_overwritten_split(4096);
+}
+
+#[test]
+fn an_overwritten_split_creates_no_shard_inside_a_healthy_child() {
+    recover_with_an_overwritten_split(6000);
 }
 
 #[test]

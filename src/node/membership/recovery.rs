@@ -10,6 +10,7 @@ mod plan;
 mod report;
 mod sharded;
 mod steps;
+mod tail;
 #[cfg(test)]
 mod tests;
 

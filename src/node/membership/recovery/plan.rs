@@ -38,6 +38,8 @@ pub(super) struct Repair {
     pub node: NodeId,
     pub source: Source,
     pub used: Used,
+    /// The first slots of the other shards that a [`Source::Replica`] still covers.
+    pub descendants: BTreeSet<u16>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -69,8 +71,8 @@ impl Survey {
     pub fn plan(&self, request: &Recovery) -> Plan {
         let mut spare =
             BTreeMap::from_iter(self.survivors.iter().map(|(id, it)| (*id, it.spare_bytes)));
-        let mut repairs = Vec::new();
-        for slots in self.ranges().into_iter().filter(|it| !self.has_quorum(it.start)) {
+        let (ranges, mut repairs) = (self.ranges(), Vec::new());
+        for slots in ranges.iter().filter(|it| !self.has_quorum(it.start)).cloned() {
             let first = slots.start;
             let (node, source) = match self.best_replica(first) {
                 _ if request.discard.contains(&first) => (None, Source::Empty),
@@ -82,7 +84,14 @@ impl Survey {
                 None => (None, Source::Backup),
             };
             let node = node.or_else(|| self.place(first, &mut spare));
-            repairs.extend(node.map(|node| Repair { slots, node, source, used: self.used(first) }));
+            let covered = match &source {
+                Source::Replica(it) => slots.end..it.slots.end,
+                _ => 0..0,
+            };
+            let starts = ranges.iter().map(|it| it.start);
+            let descendants = starts.filter(|it| covered.contains(it)).collect();
+            let used = self.used(first);
+            repairs.extend(node.map(|node| Repair { slots, node, source, used, descendants }));
         }
         let system = self.best_system().filter(|_| !self.has_system_quorum());
         let system = system.map(|(id, it)| (id, it.system.clone()));

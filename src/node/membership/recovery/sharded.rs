@@ -106,7 +106,7 @@ impl Coordinator {
         // A log tail can contain a split, which adds a shard to the plan.
         for repair in self.replan(approved).await?.1.repairs {
             if matches!(repair.source, Source::Replica(_)) {
-                let step = Step::CommitLog { shard: repair.slots.start };
+                let step = Step::CommitLog { slots: repair.slots };
                 run_on::<()>(server, repair.node, step).await?;
             }
         }

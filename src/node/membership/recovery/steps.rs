@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep};
 
 use super::inventory::Inventory;
 use super::plan::{Repair, Source, Used};
+use super::tail;
 use crate::api::backend::stay;
 use crate::api::orders::{self, Order};
 use crate::lifecycle::parts::store_options;
@@ -67,9 +68,9 @@ pub(super) enum Step {
         used: Used,
         common: Option<CommonRequest>,
     },
-    /// Applies the whole log of a data shard.
+    /// Applies the log of a data shard up to the first split beyond `slots`, whose child may need this replica's keys.
     CommitLog {
-        shard: u16,
+        slots: Range<u16>,
     },
     Rebuild(Box<Repair>),
 }
@@ -134,7 +135,10 @@ async fn run(server: Arc<Server>, shards: Arc<Shards>, step: Step) -> io::Result
             let newest = spawn_blocking(move || newer_common(&shards, index)).await?;
             return Ok(json!(newest.map_err(failed)?));
         }
-        Step::CommitLog { shard } => replica_of(&shards, shard)?.consensus.commit_log().await?,
+        Step::CommitLog { slots } => {
+            let replica = replica_of(&shards, slots.start)?;
+            tail::commit(&replica, roster_of(&shards)?, slots.end, &BTreeSet::new()).await?;
+        }
         Step::RebuildSystem { used, common } => {
             with_scratch(&system, rebuild_system(&server, &system, used, common)).await?;
         }
@@ -190,11 +194,12 @@ async fn rebuild_system(
 
 async fn rebuild(server: &Arc<Server>, shards: &Shards, repair: Repair) -> io::Result<()> {
     catch_up(shards).await?;
-    let (Repair { slots, source, used, .. }, scratch) = (repair, scratch_dir(&shards.system));
+    let Repair { slots, source, used, descendants, .. } = repair;
+    let scratch = scratch_dir(&shards.system);
     let copy = match source {
         Source::Replica(_) => {
             let replica = replica_of(shards, slots.start)?;
-            replica.consensus.commit_log().await?;
+            tail::commit(&replica, roster_of(shards)?, slots.end, &descendants).await?;
             copy_store(&replica).await?
         }
         Source::Ancestor(it) => copy_store(&*replica_of(shards, it.slots.start)?).await?,

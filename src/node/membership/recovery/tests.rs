@@ -124,6 +124,7 @@ fn every_slot_gets_a_source_after_missed_splits() {
         (300..SLOTS, 3, Source::Backup),
     ];
     assert_eq!(survey.repairs(), expected);
+    assert_eq!(survey.plan(&Recovery::default()).repairs[0].descendants, BTreeSet::from([100]));
 }
 
 #[test]
