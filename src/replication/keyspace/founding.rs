@@ -100,8 +100,8 @@ fn reset_time(store: &Store, time_ms: u64, record: &Bytes) -> io::Result<()> {
     Ok(())
 }
 
-/// Consensus begins with a snapshot, and a parent takes none before it is settled. Its child is founded with it.
-fn settle(store: &Store) -> io::Result<Txn<'_>> {
+/// Begins a transaction that finalizes the last split. Consensus starts from a snapshot, which an unsettled store cannot take.
+pub(super) fn settle(store: &Store) -> io::Result<Txn<'_>> {
     let _nobody_is_served = store.hurry();
     let foreign = store.count_foreign().map_err(fault)?;
     let mut txn = store.begin();

@@ -6,8 +6,9 @@ use std::io;
 use std::ops::Range;
 
 use bytes::Bytes;
-use storage::{Store, Txn};
+use storage::Store;
 
+use super::founding::{narrow, settle};
 use super::shard::{self, Common};
 use super::{fault, sessions, uploads};
 
@@ -27,13 +28,10 @@ pub fn prepare_data(
         return Err(io::Error::other("the source replica split during the recovery"));
     }
     let is_same_shard = copy.is_split() && held.start == slots.start;
-    let needs_narrowing = !copy.is_split() || held != slots;
-    let mut txn = settled(copy)?;
-    if needs_narrowing {
-        txn.narrow(slots);
-        copy.commit(txn, record.clone()).map_err(fault)?;
-        txn = settled(copy)?;
+    if !copy.is_split() || held != slots {
+        narrow(copy, slots, record.clone())?;
     }
+    let mut txn = settle(copy)?;
     if !is_same_shard {
         // Nodes number their batches separately for each shard.
         sessions::forget_all(&mut txn)?;
@@ -50,20 +48,11 @@ pub fn prepare_data(
 /// # Errors
 /// An I/O operation fails, or `common` is malformed.
 pub fn prepare_system(copy: &Store, common: Option<&[Bytes]>, record: Bytes) -> io::Result<()> {
-    let mut txn = settled(copy)?;
+    let mut txn = settle(copy)?;
     if let Some(request) = common {
         shard::restore_common(&mut txn, request)?;
     }
     copy.commit(txn, record).map(drop).map_err(fault)
-}
-
-/// Begins a transaction that finalizes the last split, if that is still necessary.
-fn settled(store: &Store) -> io::Result<Txn<'_>> {
-    let _unthrottled = store.hurry();
-    let counts = store.count_foreign().map_err(fault)?;
-    let mut txn = store.begin();
-    txn.settle(&counts).map_err(fault)?;
-    Ok(txn)
 }
 
 #[cfg(test)]
