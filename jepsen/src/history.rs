@@ -3,7 +3,7 @@
 //! A client's operation is two events, its invocation and its completion, by the same process; a
 //! nemesis's action is one or two events of kind `info`. The format is Jepsen's: one map a line, in
 //! EDN or JSON, with `index`, `type`, `process`, `time`, `f`, `value`, and `error` where one was
-//! given. [`Value`] has one shape for each `f`; `jepsen/README.md` has the table.
+//! given. [`Value`] has one shape for each `f`; `jepsen/HISTORY-FORMAT.md` has the table.
 //!
 //! Invariants: `index` is an event's place in the list, times never decrease, and a process has at
 //! most one operation open. A process whose operation ended as `info` never appears again.

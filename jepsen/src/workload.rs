@@ -38,7 +38,7 @@ use std::time::Duration;
 pub struct Invocation {
     /// What.
     pub f: &'static str,
-    /// With what; `jepsen/README.md` has the shapes.
+    /// With what; `jepsen/HISTORY-FORMAT.md` has the shapes.
     pub value: Value,
 }
 

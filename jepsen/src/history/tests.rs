@@ -121,7 +121,7 @@ fn what_other_programs_write_is_read() {
 
 #[test]
 fn the_readmes_lines_are_read() {
-    let readme = include_str!("../../README.md");
+    let readme = include_str!("../../HISTORY-FORMAT.md");
     let lines: Vec<&str> = readme.lines().filter(|line| line.starts_with("{:index")).collect();
     let history = edn(&lines.join("\n")).unwrap();
     let again: Vec<String> = history.events.iter().map(Event::to_string).collect();
