@@ -239,7 +239,10 @@ impl Digest {
             Part::Facts(facts) => self.in_order.update(&facts.last_id.bytes()),
             Part::Group { name, last_id, .. } => count(&mut self.groups, &[name, &last_id.bytes()]),
             Part::Released { group, entries } => {
-                entries.iter().for_each(|(id, _)| count(&mut self.groups, &[group, &id.bytes()]));
+                // Below feature level 5, an import assigns these entries to a consumer of this name.
+                for (id, _) in entries {
+                    count(&mut self.groups, &[group, b"released", &id.bytes()]);
+                }
             }
             Part::Idempotency { .. } | Part::Producer { .. } => {}
             Part::Consumer { group, name, pending } => {
