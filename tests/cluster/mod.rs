@@ -14,6 +14,7 @@ mod blocking;
 mod changes;
 mod client_stats;
 mod clocks;
+mod conditional;
 mod console;
 mod damage;
 mod databases;
@@ -94,6 +95,7 @@ mod upgrade;
 mod usage;
 mod users;
 mod verify;
+mod vote_checks;
 mod zones;
 
 use std::time::Duration;

@@ -114,9 +114,10 @@ pub const MUTANTS: &[Mutant] = &[
     ),
     mutant(
         "no-term-gate",
-        "who has just been elected reads what it has applied",
-        job("register", &["slow-fsync", "failover"], 3, 60),
-        &["wgl"],
+        "a leader uses its applied index as the read index",
+        // Followers apply before a leader with a slow disk does. Two reads of one key must fall into that interval.
+        job("counter", &["slow-fsync"], 3, 120),
+        &["counter"],
     ),
     mutant(
         "wiped-node-keeps-its-id",
@@ -145,7 +146,8 @@ pub const MUTANTS: &[Mutant] = &[
     mutant(
         "fsync-error-ignored",
         "a failed fsync is taken for done",
-        job("set", &["fsync-error", "power"], 3, 40),
+        // A majority must lose power while its syncs fail, which random targets rarely achieve among three nodes.
+        job("set", &["fsync-error", "power"], 1, 120),
         &["set", "convergence"],
     ),
     mutant(

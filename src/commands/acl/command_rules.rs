@@ -161,5 +161,5 @@ pub(super) fn is_in(command: &Command, category: Category) -> bool {
 
 /// The category of that name, in any case.
 pub(super) fn category(name: &[u8]) -> Option<Category> {
-    Category::ALL.into_iter().find(|category| name.eq_ignore_ascii_case(category.name().as_bytes()))
+    Category::SUPPORTED.iter().copied().find(|it| name.eq_ignore_ascii_case(it.name().as_bytes()))
 }
