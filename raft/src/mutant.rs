@@ -85,6 +85,44 @@ mutants! {
     RepairOnlyRemoves = "repair-only-removes",
     /// A vote check accepts a leader's index without a majority that has its vote.
     VoteCheckWithoutMajority = "vote-check-without-majority",
+    /// A transaction takes a key that another one has locked.
+    PrepareIgnoresLocks = "prepare-ignores-locks",
+    /// A single-shard write changes a locked key.
+    WriteIgnoresLocks = "write-ignores-locks",
+    /// A linearizable read does not wait for a lock.
+    ReadIgnoresLocks = "read-ignores-locks",
+    /// A coordinator commits although a participant has refused its part.
+    DecideWithoutAllVotes = "decide-without-all-votes",
+    /// A primary decides a transaction whose intent it has aborted.
+    RoundNotChecked = "round-not-checked",
+    /// A primary accepts a transaction that it has reported as aborted.
+    ResolveWithoutFence = "resolve-without-fence",
+    /// A participant aborts an old intent without asking the primary.
+    UnlockOnTimeout = "unlock-on-timeout",
+    /// A coordinator aborts the participants when the decision is unknown.
+    AbortAfterDecide = "abort-after-decide",
+    /// A coordinator retries a request whose decision is unknown.
+    LostDecisionRetried = "lost-decision-retried",
+    /// A commit record is deleted before all participants have committed.
+    RecordForgottenEarly = "record-forgotten-early",
+    /// A transaction keeps its locks while it waits for an older one.
+    YoungerWaits = "younger-waits",
+    /// The locks of a dead coordinator are never released.
+    IntentsNeverResolved = "intents-never-resolved",
+    /// Locking leaves a key in the expiry index, and the sweep removes it.
+    LockedKeyExpires = "locked-key-expires",
+    /// A commit runs its steps at the current log time instead of the prepared one.
+    CommitAtCurrentTime = "commit-at-current-time",
+    /// A shard splits while it has intents.
+    SplitUnderLocks = "split-under-locks",
+    /// A write is applied ahead of an earlier one that has met a lock.
+    PipelineOvertakesLock = "pipeline-overtakes-lock",
+    /// A backup or export does not wait for prepared transactions.
+    CopyWithoutDrain = "copy-without-drain",
+    /// A backup or export uses a checkpoint that was taken after its pause ended.
+    CopyAfterPauseEnded = "copy-after-pause-ended",
+    /// A restore includes a transaction message without the entries that it depends on.
+    RestoreIgnoresDependencies = "restore-ignores-dependencies",
 }
 
 impl Mutant {

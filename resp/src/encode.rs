@@ -5,7 +5,7 @@
 //!
 //! Node adds six types to RESP3: `*-1` for a null array, `&<n>` for pairs, `@<n>` for what is told by key,
 //! `.` for a decimal, `^2` for a reply in both protocols, `?` for [`ReplyError::OutdatedUser`],
-//! and with a slot for [`ReplyError::Beyond`].
+//! and with a slot for [`ReplyError::Beyond`]. From feature level 5, `?L` is `Locked` and `?S` is `SpansShards`.
 
 use std::fmt::Write;
 
@@ -25,6 +25,10 @@ pub fn encode(reply: &Reply, protocol: Protocol, out: &mut BytesMut) {
         }
         Reply::Error(ReplyError::Beyond { end }) if protocol == Protocol::Node => {
             header(b'?', i64::from(*end), out)
+        }
+        Reply::Error(ReplyError::Locked) if protocol == Protocol::Node => line(b'?', b"L", out),
+        Reply::Error(ReplyError::SpansShards) if protocol == Protocol::Node => {
+            line(b'?', b"S", out)
         }
         Reply::Error(error) => written_line(b'-', error, out),
         Reply::Integer(number) => header(b':', *number, out),

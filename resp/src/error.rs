@@ -296,6 +296,14 @@ pub enum ReplyError {
     /// same text, such as a script may return.
     #[error("TRYAGAIN users were changed meanwhile; nothing was written")]
     OutdatedUser,
+    /// Nothing was done: the request met a lock, or follows a request that has to be resent. Its node resends it.
+    #[doc(hidden)]
+    #[error("TRYAGAIN a key is locked by a cross-shard transaction; nothing was written")]
+    Locked,
+    /// Nothing was done: the request needs several shards. Its node runs it as a cross-shard transaction.
+    #[doc(hidden)]
+    #[error("CROSSSLOT Keys in request don't hash to the same slot")]
+    SpansShards,
     /// Nothing was done: others in the same entry of the log have taken too much.
     #[error("BUSY too much was asked for at the same time; this request was not carried out")]
     CrowdedOut,

@@ -243,6 +243,8 @@ fn scalar(kind: u8, line: Bytes) -> Result<Reply, ProtocolError> {
         (b'+', _) => Some(Reply::Simple(Cow::Owned(text(&line)))),
         (b'-', _) => Some(Reply::Error(ReplyError::Raw(text(&line)))),
         (b'?', b"") => Some(Reply::Error(ReplyError::OutdatedUser)),
+        (b'?', b"L") => Some(Reply::Error(ReplyError::Locked)),
+        (b'?', b"S") => Some(Reply::Error(ReplyError::SpansShards)),
         (b'?', slot) => parse_i64(slot)
             .and_then(|end| Some(Reply::Error(ReplyError::Beyond { end: end.try_into().ok()? }))),
         (b':', number) => parse_i64(number).map(Reply::Integer),

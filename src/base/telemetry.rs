@@ -168,6 +168,20 @@ group! {
         leader_changes,
         /// Dropped PUBLISH messages, counted per destination node, and dropped keyspace notifications
         messages_lost,
+        /// Cross-shard transactions that this node has coordinated and committed
+        cross_shard_commits,
+        /// Cross-shard requests that ended with an error or a failed WATCH
+        cross_shard_failures,
+        /// Cross-shard attempts that were aborted and retried
+        cross_shard_retries,
+        /// Overdue cross-shard transactions that this node has resolved as a shard leader
+        cross_shard_resolutions,
+        /// Commits whose replies differed from the prepared ones, which indicates a bug
+        cross_shard_mismatches,
+        /// Requests that waited for a locked key
+        lock_waits,
+        /// Requests that failed after waiting for shards.lock_wait_ms
+        lock_timeouts,
     }
 }
 

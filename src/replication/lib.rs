@@ -4,6 +4,8 @@ pub mod keyspace;
 pub mod router;
 pub mod threads;
 #[doc(hidden)]
+pub mod transaction;
+#[doc(hidden)]
 pub mod upload;
 
 #[cfg(test)]

@@ -348,6 +348,19 @@ settings! {
         /// Preserve the order of pipelined commands across shards. Each command then waits for the previous
         /// one, unless both use the same slot. Otherwise shards execute their commands concurrently.
         keep_order: bool = "false" .live();
+        /// Run MSET, MGET, DEL, UNLINK, EXISTS and TOUCH as transactions when their keys span shards.
+        /// Otherwise they are faster, but atomic only within each shard. Requires feature level 5.
+        atomic_multi_key: bool = "false" .live();
+        /// How long a request waits for keys that cross-shard transactions have locked. It then fails with
+        /// BUSY, and has no effect.
+        lock_wait_ms: Millis = "15000" .within(1, 3_600_000).live();
+        /// How long a cross-shard transaction may hold locks before it is aborted, unless it has committed.
+        /// If its coordinating node is unreachable, the limit is at most one second.
+        transaction_timeout_ms: Millis = "5000" .within(10, 3_600_000).live();
+        /// Maximum number of commands that one cross-shard script may call.
+        transaction_calls_max: u32 = "10000" .within(1, 1_000_000).live();
+        /// Maximum size of the values that one command, such as RENAME or SUNIONSTORE, copies between shards.
+        transaction_copy_bytes_max: Bytes = "8mb" .live();
         /// A replica whose files are unused for one to two times this period closes them, which frees about
         /// 0.5 MB. Reopening adds a few milliseconds to the next request that needs them. 0 keeps all files
         /// open.
