@@ -431,11 +431,17 @@ impl Keys {
 
     /// The keys of `request`, each with what happens to it.
     pub fn of<'r>(&self, request: &'r [Bytes]) -> impl Iterator<Item = (&'r Bytes, KeyFlags)> {
+        self.positions(request).map(move |(at, flags)| (&request[at], flags))
+    }
+
+    /// The positions of those keys in the request.
+    #[inline]
+    pub(crate) fn positions(&self, request: &[Bytes]) -> impl Iterator<Item = (usize, KeyFlags)> {
         let specs = self.0.iter().filter(|spec| spec.flags.is_key());
         specs.flat_map(move |spec| {
             let (begin, end, step) = spec.words(request);
             let flags = spec.in_request.map_or(spec.flags, |flags| flags(request));
-            (begin..end).step_by(step).map(move |at| (&request[at], flags))
+            (begin..end).step_by(step).map(move |at| (at, flags))
         })
     }
 

@@ -59,7 +59,7 @@ impl Command {
             "script|show" => Reach::All(Merge::Script),
             "randomkey" => Reach::All(Merge::Any),
             "talus.sweep" | "talus.evict" | "talus.keepscript" => Reach::Own,
-            "talus.followshard" => Reach::Own,
+            "talus.followshard" | "talus.excerpt" | "talus.try" | "talus.with" => Reach::Own,
             "talus|backlog" => Reach::Common,
             "pkscanrange" | "pkrscanrange" => Reach::Unsplit,
             _ if !self.keys.is_empty() || !(self.is_read() || self.is_write()) => Reach::Keys,

@@ -28,7 +28,7 @@ static FAMILIES: [&[&[Command]]; 19] = [
     &[json::TABLE, bloom::TABLE, count_min::TABLE, cuckoo::TABLE, top_k::TABLE, t_digest::TABLE],
     &[keys::TABLE],
     &[pubsub::TABLE],
-    &[transactions::TABLE],
+    &[transactions::TABLE, super::spanning::TABLE],
     &[scripting::TABLE],
     &[connection::TABLE],
     &[introspection::TABLE],

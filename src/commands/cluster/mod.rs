@@ -12,6 +12,7 @@ use super::hints::{Category, Group};
 use super::introspection::Help;
 use super::verbs::{AdminVerb, ClusterVerb, SessionVerb, SlotChoice};
 use super::{Args, Arity, COMPATIBILITY_LEVEL, Result, key_specs};
+pub(super) use scan::tag_of;
 
 const CHANGES: &[&str] = &["nondeterministic_output"];
 const N_NODES: &str = "O(N) where N is the number of nodes";

@@ -28,6 +28,11 @@ static TAGS: LazyLock<Vec<[u8; 3]>> = LazyLock::new(|| {
     tags
 });
 
+/// A hash tag that selects a slot.
+pub(crate) fn tag_of(slot: u16) -> [u8; 3] {
+    TAGS[usize::from(slot)]
+}
+
 /// CLUSTERSCAN cursor [MATCH pattern] [COUNT count] [TYPE type] [SLOT slot]
 pub(super) struct ClusterScan {
     is_first: bool,

@@ -7,6 +7,7 @@
 //! Invariants
 //! * An effect depends on no clock, no chance, and no key but its own: a Redis that is a replica takes for alive what
 //!   has expired until it is told, and who watches some keys may not see others. RENAME alone has two keys.
+//! * No effect names a temporary key of a cross-shard command.
 //! * What has expired is removed before anything else is done under its name.
 //! * Effects are replicated state, and charged to the budget of their request: a rule changes only with the feature
 //!   level.
@@ -105,6 +106,9 @@ pub(super) fn record(txn: &mut Txn<'_>, args: &Args<'_>, reply: &Reply) -> Resul
     let (changes, fields) = txn.take_new_changes();
     let (expired, mut changes): (Vec<_>, Vec<_>) =
         changes.into_iter().partition(|(_, it)| it.event == EXPIRED);
+    let temporary = changes.extract_if(.., |(key, _)| txn.is_temporary(key)).count();
+    let rule =
+        if temporary == 0 { rules::of(args.command()) } else { rules::of_part(args.command()) };
     let mut effects = Effects::default();
     for (key, change) in &expired {
         effects.about(change.db, None, EXPIRED).remove(key, change.before);
@@ -114,7 +118,7 @@ pub(super) fn record(txn: &mut Txn<'_>, args: &Args<'_>, reply: &Reply) -> Resul
     }
     let view = txn.view();
     view.count_uses(false);
-    match rules::of(args.command()) {
+    match rule {
         Rule::Once(rule) => {
             rule(
                 &Done { view: &view, args, reply, changes: &changes },

@@ -72,6 +72,14 @@ pub fn of(command: &Command) -> Rule {
     BY_ID[command.id]
 }
 
+/// The rule for one shard's part of a cross-shard command, which can name only that shard's keys.
+pub fn of_part(command: &Command) -> Rule {
+    match of(command) {
+        Once(_) => EachKey(value),
+        rule => rule,
+    }
+}
+
 fn named(name: &str) -> Rule {
     let row = RULES.iter().find(|(names, _)| names.split(' ').any(|known| known == name));
     row.map_or(EachKey(value), |(_, rule)| *rule)

@@ -154,7 +154,11 @@ fn run(txn: &mut Txn<'_>, db: u32, request: &[Bytes]) -> Result<()> {
     restrictions::admit_all(txn, [request].into_iter())?;
     txn.select(db);
     let held = txn.steps().held();
-    match crate::run(txn, request) {
+    let result: Result<Reply> = match crate::spanning::is_internal(request) {
+        true => Err(ReplyError::unknown_command(request).into()),
+        false => crate::run(txn, request),
+    };
+    match result {
         Ok(Reply::Error(error)) | Err(Error::Reply(error)) => {
             let name = request.first().map(|name| name.escape_ascii().to_string());
             Err(refuse(format!("ERR {} fails here: {error}", name.unwrap_or_default())).into())

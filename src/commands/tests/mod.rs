@@ -23,6 +23,7 @@ mod scripting;
 mod sets;
 mod sketches;
 mod sorted_sets;
+mod spanning;
 mod streams;
 mod streams_level5;
 
