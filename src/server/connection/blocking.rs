@@ -4,6 +4,8 @@
 //! * An attempt that was made is answered as any write is, whatever ends the wait meanwhile.
 //! * None is made for a client that is known to be gone.
 
+mod spanning;
+
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +22,8 @@ use crate::session::{Query, bytes_of};
 use crate::shards::{Reader, Way};
 use crate::waiters::{Place, TURN_MAX};
 use crate::{Client, Server, Shards, no_room, read};
-use talus_commands::{Wait, Want};
+use spanning::spans_shards;
+use talus_commands::{COMPATIBILITY_LEVEL, Wait, Want};
 
 /// What a key takes in the queues of waiters, beside its name.
 const KEY_BYTES: usize = 2048;
@@ -62,7 +65,7 @@ impl Connection {
         let sleeper = Sleeper { place, deadline, blocked: None, probes };
         let reply = match wait.want {
             Want::Entry => self.read_when_there(&server, sleeper, query, &wait).await?,
-            _ => Some(self.take_when_there(&server, sleeper, query).await?),
+            _ => Some(self.take_when_there(&server, sleeper, query, &wait).await?),
         };
         if reply.as_ref().is_some_and(Reply::is_error) {
             server.telemetry.failed(command.id);
@@ -86,6 +89,7 @@ impl Connection {
         server: &'s Arc<Server>,
         mut sleeper: Sleeper<'s>,
         query: Query,
+        wait: &Wait,
     ) -> io::Result<Reply> {
         let (db, waiter) = (query.db, sleeper.place.id);
         // The key takes it to the shard.
@@ -104,23 +108,31 @@ impl Connection {
         }];
         // What is there already is for those who came before.
         let _ = timeout(TURN_MAX, server.observers.waiters.served(&keys_of(&attempt))).await;
-        let ended = loop {
+        let (mut is_queued, mut ended) = (false, None);
+        while ended.is_none() && !spans_shards(server, &attempt[0]) {
             let has_asked = async { sleeper.place.has_asked() };
             let written = server.write_for(&self.client, &attempt);
             let (mut replies, ()) = futures::join!(written, has_asked);
             server.recheck_writes(&self.client, &attempt, &mut replies).await;
             let reply = self.client.position.note(replies.swap_remove(0));
-            if reply.is_error() {
-                break Ok(reply);
-            } else if !talus_commands::is_nothing(&reply) {
-                return Ok(self.client.position.show(reply));
+            // A split may have turned the attempt into a transaction, which neither joins nor leaves the queues.
+            let has_split = spans_shards(server, &attempt[0]);
+            let is_nothing = talus_commands::is_nothing(&reply);
+            is_queued = is_nothing || has_split || reply.is_error();
+            if !is_nothing {
+                ended = Some(Ok(self.client.position.show(reply)));
+            } else if !has_split {
+                ended = self.sleep(server, &mut sleeper, true).await.transpose();
             }
-            if let Some(ended) = self.sleep(server, &mut sleeper, true).await.transpose() {
-                break ended;
-            }
-        };
-        tokio::spawn(say_that_it_left(server.shards.load_full(), leave));
-        ended
+        }
+        if is_queued {
+            tokio::spawn(say_that_it_left(server.shards.load_full(), leave));
+        }
+        let [item] = attempt;
+        match ended {
+            Some(ended) => ended,
+            None => Box::pin(self.take_across_shards(server, sleeper, item, wait)).await,
+        }
     }
 
     /// Returns the answer, unless it was read and given.
@@ -246,8 +258,11 @@ async fn entries(
     let shards = server.shards.load_full();
     let local = || shards.route_of(storage::slot_of(wait.keys.first()?)).serving();
     let before = local();
-    // Streams of several shards are refused at once, not when an entry comes.
-    let may_be_cross = is_first && wait.keys.len() > 1 && shards.is_split();
+    // Below feature level 5, streams of several shards are refused at once, not when an entry comes.
+    let may_be_cross = is_first
+        && wait.keys.len() > 1
+        && shards.is_split()
+        && shards.system.level() < COMPATIBILITY_LEVEL;
     if !has_entries(server, query, wait, is_first).await? && !may_be_cross {
         return Ok(Some(Reply::NullArray));
     }

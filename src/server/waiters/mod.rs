@@ -4,6 +4,8 @@
 //! sees every attempt in the log, so all know the same queues without asking each other, whoever leads. Each node
 //! wakes its own clients when those before them have been served.
 //!
+//! A waiter whose keys span shards is only in the queues of its own node, and reports its attempts there itself.
+//!
 //! Invariants
 //! * The queues decide the order and nothing else. What is popped is the answer to a write, which is applied once;
 //!   nothing is popped for a node that does not ask.
@@ -131,6 +133,18 @@ impl Place<'_> {
     /// Its attempt is on the way to the log: that of the next one here will come after it.
     pub fn has_asked(&self) {
         self.waiters.change(|queues| queues.has_asked(self.id));
+    }
+
+    /// Precedes each attempt of a cross-shard waiter. Returns the mark for [`Self::found_nothing`].
+    pub(crate) fn begin_attempt(&self, db: u32, wait: &Wait) -> u64 {
+        let mut mark = 0;
+        self.waiters.change(|queues| mark = queues.begin_attempt(self.id, db, wait));
+        mark
+    }
+
+    /// That attempt found nothing. A change since it began still wakes this waiter, or one before it.
+    pub(crate) fn found_nothing(&self, db: u32, wait: &Wait, mark: u64) {
+        self.waiters.change(|queues| queues.found_nothing(self.id, db, wait, mark));
     }
 }
 

@@ -33,6 +33,8 @@ pub struct Queues {
     /// The newest run of each node.
     incarnations: BTreeMap<u64, u64>,
     last_ticket: u64,
+    /// Counts the changes of keys that have a queue.
+    changes: u64,
     /// Keys where it may be somebody's turn now.
     changed: BTreeSet<(u32, Bytes)>,
 }
@@ -43,6 +45,8 @@ struct Queue {
     waiters: BTreeMap<u64, u64>,
     /// For how many of them there may be something.
     ready: u64,
+    /// The value of [`Queues::changes`] after the last change of its key.
+    last_change: u64,
     /// The waiter whose turn it is, and since when.
     turn: Option<(u64, Instant)>,
     holds: Vec<Hold>,
@@ -140,6 +144,29 @@ impl Queues {
         });
     }
 
+    /// A cross-shard waiter starts an attempt, and keeps any turn until it ends. Returns the number of changes so far.
+    pub fn begin_attempt(&mut self, id: u64, db: u32, wait: &Wait) -> u64 {
+        self.join(id, 0, db, wait);
+        self.for_queues_of(id, |waiter, _| waiter.state = State::Woken);
+        self.changes
+    }
+
+    /// That attempt found nothing. It saw the first `mark` changes, but it may have missed later ones.
+    pub fn found_nothing(&mut self, id: u64, db: u32, wait: &Wait, mark: u64) {
+        // While a slow waiter is out of its queues, changes of its keys may go unnoticed.
+        if let Some(wake) = self.own.get(&id).filter(|_| !self.waiters.contains_key(&id)) {
+            wake.notify_one();
+        }
+        self.join(id, 0, db, wait);
+        self.for_queues_of(id, |waiter, queue| {
+            waiter.state = State::Asleep;
+            queue.turn = queue.turn.filter(|(whose, _)| *whose != id);
+            if queue.last_change <= mark {
+                queue.ready = 0;
+            }
+        });
+    }
+
     /// Takes note of changes and attempts in the order in which they were applied.
     pub fn follow(&mut self, touched: &Touched, attempts: Vec<Attempt>) {
         let (mut changes, mut seen) = (touched.changes(), 0);
@@ -185,7 +212,9 @@ impl Queues {
     /// A key holds so many elements of a kind now, or nothing.
     fn note(&mut self, db: u32, key: &[u8], now: Option<(Kind, u64)>) {
         let Some(queues) = self.dbs.get_mut(&db).and_then(|keys| keys.get_mut(key)) else { return };
+        self.changes += 1;
         for (want, queue) in queues {
+            queue.last_change = self.changes;
             let before = queue.ready;
             queue.ready = match (want, now) {
                 (Want::Element, Some((Kind::List, len))) => len,

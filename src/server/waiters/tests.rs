@@ -137,3 +137,49 @@ fn a_connection_that_is_stuck_holds_up_nobody_for_long() {
     log.waiters.change(|queues| queues.pass_over_silent(now() + TURN_MAX));
     assert_eq!(places.each_ref().map(is_woken), [true, true]);
 }
+
+/// A fruitless attempt of a cross-shard waiter, during which something else happens.
+fn attempt_across(place: &Place<'_>, meanwhile: impl FnOnce()) {
+    let mark = place.begin_attempt(0, &wait());
+    meanwhile();
+    place.found_nothing(0, &wait(), mark);
+}
+
+#[test]
+fn a_push_during_a_cross_shard_attempt_wakes_once() {
+    let log = Log::new();
+    let place = log.waiters.enter(0, &wait());
+    attempt_across(&place, || log.apply("RPUSH list a", None));
+    assert!(is_woken(&place));
+    // Another client took the element, which this node has not applied yet.
+    attempt_across(&place, || ());
+    assert!(!is_woken(&place));
+}
+
+#[test]
+fn cross_shard_waiters_take_turns_with_the_others() {
+    let log = Log::new();
+    let first = log.waiters.enter(0, &wait());
+    attempt_across(&first, || ());
+    let second = log.block();
+    log.apply("RPUSH list a b", None);
+    assert!(is_woken(&first) && !is_woken(&second));
+    drop(first);
+    assert!(is_woken(&second));
+}
+
+#[test]
+fn a_slow_cross_shard_waiter_misses_no_push() {
+    let log = Log::new();
+    let place = log.waiters.enter(0, &wait());
+    attempt_across(&place, || {
+        log.apply("RPUSH list a", None);
+        log.waiters.change(|queues| queues.pass_over_silent(now() + TURN_MAX));
+        assert_eq!(log.waiters.key_count(), 0);
+    });
+    assert!(is_woken(&place));
+    attempt_across(&place, || ());
+    assert!(!is_woken(&place));
+    log.apply("RPUSH list b", None);
+    assert!(is_woken(&place));
+}
