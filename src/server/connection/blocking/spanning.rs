@@ -67,10 +67,11 @@ async fn attempt(server: &Arc<Server>, client: &Client, item: &Item, wait: &Wait
             return reply;
         }
     } else if let (Want::Element, [source]) = (&wait.want, &wait.keys[..]) {
-        match read::versions(server, item.db, from_ref(source)).await {
-            Ok(versions) if versions == [0] => return Reply::Null,
-            Ok(_) => {}
-            Err(error) => return Reply::Error(error),
+        let exists = vec![vec!["EXISTS".into(), source.clone()]];
+        match read::own(server, item.db, exists).await.swap_remove(0) {
+            Reply::Integer(0) => return Reply::Null,
+            Reply::Error(error) => return Reply::Error(error),
+            _ => {}
         }
     }
     write(server, client, item).await
