@@ -9,12 +9,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::log::v1::Item;
-use raft::{Node, NodeId, ShardId, Status, member_id};
+use raft::{Mutant, Node, NodeId, ShardId, Status, member_id};
 use resp::Reply;
 
 use super::context::{Context, blocking};
 use super::rules::{self, Change};
 use super::{PERIOD, catch_up};
+use talus_commands::COMPATIBILITY_LEVEL;
 use talus_replication::keyspace::{shard, split, users};
 use talus_server::damage::contain;
 use talus_server::shards::Jobs;
@@ -179,7 +180,14 @@ async fn split_at(shards: &Shards, replica: &Replica, at: u16) -> Outcome {
     let members = replica.consensus.status();
     // A member that lags will need one from before the split. And it flushes now, not while the shard waits for it.
     replica.consensus.snapshot(SNAPSHOT_MAX).await?;
+    // The entry has no effect while the shard has intents.
+    let needs_pause = replica.consensus.shard() != ShardId::SYSTEM
+        && replica.level() >= COMPATIBILITY_LEVEL
+        && !Mutant::SplitUnderLocks.is_on();
+    let slots = replica.current.load().slots();
+    let paused = if needs_pause { Some(shards.pause_transactions(slots).await?) } else { None };
     replica.consensus.write_among(&members, split::entry(at)).await?;
+    drop(paused);
     let has_leader = || {
         shards
             .replica(ShardId::from_slot(at))

@@ -32,6 +32,7 @@ pub use host::Host;
 use talus_admin::{Code, Refusal};
 use talus_replication::keyspace::shard;
 use talus_server::shards::map::{PLAN, Plan};
+use talus_server::shards::transactions::resolve_regularly;
 use talus_server::{Server, Shards};
 
 /// Between two looks at what is to be done.
@@ -46,6 +47,8 @@ pub(super) fn start(server: &Arc<Server>) {
     tokio::spawn(planner::run(Arc::clone(server)));
     tokio::spawn(planner::load::run(Arc::clone(server)));
     tokio::spawn(talus_server::shards::listen_regularly(Arc::clone(server)));
+    let server = Arc::clone(server);
+    tokio::spawn(resolve_regularly(move || server.shards.load_full()));
 }
 
 /// Reads the latest state of the system shard.

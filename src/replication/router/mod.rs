@@ -229,6 +229,12 @@ impl Router {
         }
     }
 
+    /// This node and the incarnation of its process.
+    #[doc(hidden)]
+    pub fn origin(&self) -> (NodeId, u64) {
+        (self.inner.context.node, self.inner.context.incarnation)
+    }
+
     /// Bytes of commands that wait or are unanswered.
     pub fn waiting_bytes(&self) -> usize {
         self.inner.outbox.lock().bytes()

@@ -1,8 +1,7 @@
 //! Takes items to the shards that they concern, and makes one reply of what those answer.
 //!
 //! Invariants
-//! * An item goes to another shard only after [`ReplyError::Beyond`], so none is applied twice. That teaches a later first
-//!   slot each time, so it ends.
+//! * An item is [sent again](super::retries) only after a refusal that had no effect, so none is applied twice.
 //! * Items of one slot keep their order. Those of different shards are under way together, unless `shards.keep_order` says
 //!   otherwise, but none overtakes one that concerns several.
 //! * What concerns all shards meets each slot once, whatever splits meanwhile: each says where the next begins.
@@ -14,7 +13,7 @@ use std::slice::from_ref;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::future::{BoxFuture, join_all};
+use futures::future::{FutureExt, join_all};
 use proto::log::v1::{Item, Request};
 use resp::{Reply, ReplyError};
 use storage::{SLOTS, slot_of};
@@ -22,8 +21,9 @@ use storage::{SLOTS, slot_of};
 use super::tracked::may_be_applied;
 use super::{Groups, Leg, Reader, Route, Scope, Shards, remote};
 use crate::{Client, read};
+use talus_base::config::Consistency;
 use talus_base::telemetry::traces::Parent;
-use talus_commands::{Merge, Reach};
+use talus_commands::{COMPATIBILITY_LEVEL, Merge, Reach};
 use talus_replication::keyspace::{placement, users};
 use talus_replication::upload;
 
@@ -65,22 +65,17 @@ impl Shards {
     #[doc(hidden)]
     pub async fn carry_out_at(&self, slot: u16, args: Vec<Bytes>) -> Reply {
         let (route, item) = (self.route_of(slot), users::own_item(args));
-        self.send(Way::Log(None), &route, from_ref(&item)).await.swap_remove(0)
+        self.send_past_locks(Way::Log(None), &route, &item).await
     }
 
     /// A reply for each item.
     pub(crate) async fn dispatch(&self, way: Way<'_>, items: &[Item]) -> Vec<Reply> {
         let mut replies = Vec::new();
-        while let rest @ [first, ..] = &items[replies.len()..] {
-            let (done, table) = (replies.len(), self.table.load_full());
-            let mut answers = match table.next_leg(rest, placement::one_slot, || self.keeps_order())
-            {
-                Leg::One(route, count) => self.send(way, route, &rest[..count]).await,
-                Leg::Scattered(groups) => Box::pin(self.scatter(way, &groups, rest)).await,
-                Leg::Wide => vec![Box::pin(self.to_several(way, first)).await],
-            };
+        while let rest @ [_, ..] = &items[replies.len()..] {
+            let done = replies.len();
+            let mut answers = self.send_leg(way, rest).await;
             if answers.iter().any(|reply| self.is_sent_on(reply)) {
-                self.follow_redirects(way, rest, &mut answers).await;
+                self.retry_refused(way, rest, &mut answers).await;
             }
             match done {
                 0 => replies = answers,
@@ -94,31 +89,19 @@ impl Shards {
         replies
     }
 
-    /// Dispatches the items again whose shard has split, and replaces their replies.
-    fn follow_redirects<'a>(
-        &'a self,
-        way: Way<'a>,
-        items: &'a [Item],
-        replies: &'a mut [Reply],
-    ) -> BoxFuture<'a, ()> {
-        let places = Vec::from_iter((0..replies.len()).filter(|at| self.is_sent_on(&replies[*at])));
-        let items = Vec::from_iter(places.iter().map(|at| items[*at].clone()));
-        Box::pin(async move {
-            let answers = self.dispatch(way, &items).await;
-            places.into_iter().zip(answers).for_each(|(at, reply)| replies[at] = reply);
-        })
+    /// Sends the leading items that may be in flight together, at least one, and returns their replies or refusals.
+    pub(super) async fn send_leg(&self, way: Way<'_>, items: &[Item]) -> Vec<Reply> {
+        let table = self.table.load_full();
+        match table.next_leg(items, only_slot, || self.keeps_order()) {
+            Leg::One(route, count) => self.send(way, route, &items[..count]).await,
+            Leg::Scattered(groups) => Box::pin(self.scatter(way, &groups, items)).await,
+            Leg::Wide => vec![self.to_several(way, &items[0]).boxed().await],
+        }
     }
 
     /// Whether a pipeline takes effect in order across slots.
     pub(crate) fn keeps_order(&self) -> bool {
         self.live.now().shards.keep_order
-    }
-
-    /// Whether a reply says that its item is for another shard, which is known from now on.
-    pub(crate) fn is_sent_on(&self, reply: &Reply) -> bool {
-        let Reply::Error(ReplyError::Beyond { end }) = reply else { return false };
-        self.learn(*end);
-        true
     }
 
     /// Sends each group to its shard, concurrently. The replies are in the order of the items.
@@ -160,7 +143,12 @@ impl Shards {
         self.rounds.submit(count, parts, trace).await
     }
 
-    async fn send(&self, way: Way<'_>, route: &Route, items: &[impl Borrow<Item>]) -> Vec<Reply> {
+    pub(super) async fn send(
+        &self,
+        way: Way<'_>,
+        route: &Route,
+        items: &[impl Borrow<Item>],
+    ) -> Vec<Reply> {
         route.count(items.len());
         let answered = async {
             self.system.serves()?;
@@ -178,14 +166,42 @@ impl Shards {
         answered.await.unwrap_or_else(|error| vec![Reply::Error(error); items.len()])
     }
 
+    /// Handles an item that names several slots, or concerns whole shards.
     async fn to_several(&self, way: Way<'_>, item: &Item) -> Reply {
-        let whole = Item { wants_index: false, ..item.clone() };
+        let whole = || Item { wants_index: false, ..item.clone() };
+        let (route, spans_shards) = self.locate(item);
+        let has_transactions = spans_shards && self.system.level() >= COMPATIBILITY_LEVEL;
         match placement::reach(item) {
-            Reach::EachKey(words, merge) => self.to_each_key(way, whole, words, merge).await,
-            Reach::All(merge) => self.to_all(way, whole, merge, None).await,
-            Reach::Common => self.to_system_first(way, whole).await,
-            _ => self.send(way, &self.system_route, from_ref(item)).await.swap_remove(0),
+            Reach::Keys if has_transactions => self.across_shards(way, item).await,
+            Reach::EachKey(..) if has_transactions && self.is_multi_key_atomic(way) => {
+                self.across_shards(way, item).await
+            }
+            Reach::EachKey(words, merge) if spans_shards => {
+                self.to_each_key(way, whole(), words, merge).await
+            }
+            Reach::Keys | Reach::EachKey(..) | Reach::Cursor => {
+                self.send(way, &route, from_ref(item)).await.swap_remove(0)
+            }
+            Reach::All(merge) => self.to_all(way, whole(), merge, None).await,
+            Reach::Common => self.to_system_first(way, whole()).await,
+            Reach::Own | Reach::Unsplit => {
+                self.send(way, &self.system_route, from_ref(item)).await.swap_remove(0)
+            }
         }
+    }
+
+    /// The shard of an item's first slot, and whether the item also names another shard.
+    fn locate(&self, item: &Item) -> (Arc<Route>, bool) {
+        let (table, mut slots) = (self.table.load(), placement::slots(item));
+        let route = table.route_of(slots.next().unwrap_or(0));
+        let own = route.first()..table.end_of(route.first());
+        (Arc::clone(route), slots.any(|slot| !own.contains(&slot)))
+    }
+
+    /// Whether `MSET`, `MGET` and their relatives are transactions. A stale read has to work without a quorum.
+    fn is_multi_key_atomic(&self, way: Way<'_>) -> bool {
+        let is_stale = matches!(way, Way::Read(Reader { consistency: Consistency::Stale, .. }));
+        self.live.now().shards.atomic_multi_key && !is_stale
     }
 
     /// Asks each shard about its own keys.
@@ -196,26 +212,19 @@ impl Shards {
             let args = name.iter().chain(places.iter().flat_map(|at| keys[*at])).cloned().collect();
             Item { requests: vec![Request { args }], ..item.clone() }
         };
-        let (mut open, mut order, mut answers) =
-            (Vec::from_iter(0..keys.len()), Vec::new(), Vec::new());
-        while !open.is_empty() {
-            let table = self.table.load_full();
-            let groups = table.group(open.drain(..).map(|at| (at, slot_of(&keys[at][0]))));
-            let parts = Vec::from_iter(groups.iter().map(|(route, places)| (route, part(places))));
-            let sent =
-                join_all(parts.iter().map(|(route, it)| self.send(way, route, from_ref(it))));
-            for (reply, (_, places)) in sent.await.into_iter().flatten().zip(groups.iter()) {
-                if self.is_sent_on(&reply) {
-                    open.extend(places);
-                } else {
-                    order.extend(places.iter().copied());
-                    answers.push(reply);
-                }
-            }
+        let table = self.table.load_full();
+        let groups = table.group(keys.iter().map(|words| slot_of(&words[0])).enumerate());
+        let parts = Vec::from_iter(groups.iter().map(|(_, places)| part(places)));
+        let sent = Vec::from_iter(
+            groups.iter().zip(&parts).map(|((route, _), it)| self.send(way, route, from_ref(it))),
+        );
+        let mut answers = Vec::from_iter(join_all(sent).await.into_iter().flatten());
+        if answers.iter().any(|reply| self.is_sent_on(reply)) {
+            self.retry_refused(way, &parts, &mut answers).await;
         }
         match merged(way, merge, answers) {
             Reply::Array(values) => {
-                let values = BTreeMap::from_iter(order.into_iter().zip(values));
+                let values = BTreeMap::from_iter(groups.places.iter().zip(values));
                 Reply::Array(values.into_values().collect())
             }
             reply => reply,
@@ -267,7 +276,7 @@ impl Shards {
 
     /// Where the next shard begins, and the answer of this one. After an error no other is to be asked.
     async fn part(&self, way: Way<'_>, route: &Route, item: &Item) -> (u16, Reply) {
-        match self.send(way, route, from_ref(item)).await.swap_remove(0) {
+        match self.send_past_locks(way, route, item).await {
             Reply::Array(pair) => match <[Reply; 2]>::try_from(pair) {
                 Ok([Reply::Integer(end), answer]) => (end as u16, answer),
                 _ => (SLOTS, talus_replication::router::uncertain().into()),
@@ -300,6 +309,18 @@ impl Shards {
         let reply = self.to_all(Way::Log(None), item, Merge::Same, None).await;
         if reply.is_error() { Err(unfinished()) } else { Ok(()) }
     }
+}
+
+/// The slot of an item that concerns exactly one. Any other item travels alone: a split that this node has yet to learn
+/// of could otherwise let a later item overtake it in one of its slots.
+fn only_slot(item: &Item) -> Option<u16> {
+    placement::sole_slot(item).or_else(|| {
+        let has_slot =
+            matches!(placement::reach(item), Reach::Keys | Reach::EachKey(..) | Reach::Cursor);
+        let mut slots = placement::slots(item);
+        let first = slots.next().unwrap_or(0);
+        (has_slot && slots.all(|slot| slot == first)).then_some(first)
+    })
 }
 
 fn merged(way: Way<'_>, merge: Merge, mut answers: Vec<Reply>) -> Reply {

@@ -3,8 +3,9 @@
 use std::borrow::Borrow;
 
 use proto::log::v1::Item;
-use resp::Reply;
+use resp::{Reply, ReplyError};
 
+use super::retries::is_deferred;
 use super::{Route, Shards};
 use crate::connection::oversize;
 use talus_base::telemetry::traces::Parent;
@@ -27,6 +28,10 @@ impl Shards {
                 0 => replies.push(Box::pin(self.submit_large(route, first.borrow(), trace)).await),
                 all if all == items.len() => return self.enqueue(route, items, trace).await,
                 count => replies.extend(self.enqueue(route, &rest[..count], trace).await),
+            }
+            // The shard keeps the order only within one batch.
+            if replies.iter().any(is_deferred) {
+                replies.resize(items.len(), ReplyError::Locked.into());
             }
         }
         replies

@@ -18,6 +18,7 @@ mod large;
 pub mod map;
 mod relay;
 mod remote;
+mod retries;
 mod scope;
 mod sources;
 #[doc(hidden)]
@@ -27,6 +28,8 @@ mod table;
 #[doc(hidden)]
 pub mod tolerance;
 mod tracked;
+#[doc(hidden)]
+pub mod transactions;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -70,6 +73,7 @@ pub struct Shards {
     /// Held while routes are added.
     routers: Mutex<Routers>,
     rounds: Rounds,
+    coordinator: transactions::Coordinator,
     map: ArcSwap<Map>,
     /// What was read last of the system shard, and at which index.
     read: Mutex<(u64, Arc<Common>)>,
@@ -124,6 +128,7 @@ impl Shards {
             roster: Default::default(),
             routers: Mutex::new(routers),
             rounds: Rounds::default(),
+            coordinator: Default::default(),
             map,
             read,
             measured,

@@ -5,9 +5,11 @@
 //!   the system shard; the first split replaces it.
 //! * A table is immutable, so a concurrent split cannot send two requests for one slot different ways.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use raft::ShardId;
+use storage::SLOTS;
 
 use super::Route;
 
@@ -58,6 +60,22 @@ impl Table {
 
     pub(super) fn route_of(&self, slot: u16) -> &Arc<Route> {
         &self.0[self.entry_of(slot)]
+    }
+
+    /// The slot at which the shard of `slot` ends.
+    pub(super) fn end_of(&self, slot: u16) -> u16 {
+        self.0.get(self.entry_of(slot) + 1).map_or(SLOTS, |route| route.first())
+    }
+
+    /// Divides a range at the shard boundaries.
+    pub(super) fn divide(&self, mut slots: Range<u16>) -> Vec<Range<u16>> {
+        let mut parts = Vec::new();
+        while slots.start < slots.end.min(SLOTS) {
+            let end = self.end_of(slots.start).min(slots.end);
+            parts.push(slots.start..end);
+            slots.start = end;
+        }
+        parts
     }
 
     fn entry_of(&self, slot: u16) -> usize {

@@ -46,7 +46,7 @@ impl Shards {
     }
 
     /// Waits until this node's observers have seen a shard's log up to an index. Returns whether they have.
-    async fn observe(&self, route: &Route, index: Option<u64>) -> bool {
+    pub(super) async fn observe(&self, route: &Route, index: Option<u64>) -> bool {
         let Some(index) = index else { return true };
         match route.serving() {
             Some(replica) => {
