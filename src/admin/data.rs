@@ -104,6 +104,7 @@ pub async fn export(
         ("after" = Option<String>, Query, description = "A cursor or log index. Defaults to now."),
         ("prefix" = Option<Vec<String>>, Query, description = "Only keys with one of these prefixes."),
         ("type" = Option<Vec<String>>, Query, description = "Only keys of these types."),
+        ("parts" = Option<String>, Query, description = "`all` reports every part of a cross-shard transaction, even if its changes are filtered out."),
         ("Last-Event-ID" = Option<String>, Header, description = "Overrides `after`."),
     ),
     responses(
@@ -124,7 +125,7 @@ pub async fn changes(
     for (name, value) in options?.0 {
         watch.set(name.as_bytes(), value.into()).map_err(|error| {
             Refusal::new(Code::BadRequest, format!("{name}: {error}"))
-                .help("the options are after, prefix and type")
+                .help("the options are after, prefix, type and parts=all")
         })?;
     }
     if let Some(cursor) = headers.get("last-event-id") {

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use storage::{Kind, Record};
 
 use super::Cursor;
-use super::record::{Recorded, decode};
+use super::record::{Recorded, Transaction, decode};
 use crate::acl::User;
 use crate::errors::refuse;
 use crate::export::json_of;
@@ -21,7 +21,7 @@ use crate::{Args, Parse, keys_of};
 /// Every key of every change is compared with each of them.
 const PREFIXES_MAX: usize = 64;
 
-/// TALUS CHANGES [AFTER cursor] [BLOCK milliseconds] [PREFIX prefix]... [TYPE type]...
+/// TALUS CHANGES [AFTER cursor] [BLOCK milliseconds] [PREFIX prefix]... [TYPE type]... [PARTS ALL]
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Watch {
     /// A cursor or a log index; without one, from now on.
@@ -32,6 +32,8 @@ pub struct Watch {
     prefixes: Vec<Bytes>,
     /// None means all kinds.
     kinds: Vec<Kind>,
+    /// Whether a part of a cross-shard transaction is reported even if it has no visible change.
+    wants_all_parts: bool,
 }
 
 /// What a watcher is told at once.
@@ -61,7 +63,7 @@ pub struct Entry {
     slots: Option<Range<u16>>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Change {
     db: u32,
     /// None where whole databases change.
@@ -70,6 +72,7 @@ struct Change {
     event: String,
     /// None for a value that comes from a key of which the watcher is not told, and for the flush of one shard.
     request: Option<Vec<Bytes>>,
+    transaction: Option<Transaction>,
 }
 
 impl Parse for Watch {
@@ -87,7 +90,7 @@ impl Parse for Watch {
 }
 
 impl Watch {
-    /// Takes one of the options `after`, `prefix` and `type`.
+    /// Takes one of the options `after`, `prefix`, `type` and `parts`.
     ///
     /// # Errors
     /// What is wrong with it.
@@ -105,6 +108,7 @@ impl Watch {
                 self.kinds.retain(|known| *known != kind);
                 self.kinds.push(kind);
             }
+            b"parts" if value.eq_ignore_ascii_case(b"all") => self.wants_all_parts = true,
             _ => return Err(ReplyError::Syntax),
         }
         Ok(())
@@ -115,8 +119,16 @@ impl Watch {
     /// # Errors
     /// The record is damaged.
     pub fn entry(&self, record: &Record, user: Option<&User>) -> storage::Result<Option<Entry>> {
-        let changes = decode(record)?.into_iter().filter_map(|effect| self.change(effect, user));
-        let entry = Entry { index: record.index, changes: changes.collect(), slots: None };
+        let mut changes = Vec::new();
+        for (transaction, effects) in decode(record)? {
+            let before = changes.len();
+            let visible = effects.into_iter().filter_map(|effect| self.change(effect, user));
+            changes.extend(visible.map(|it| Change { transaction: transaction.clone(), ..it }));
+            if self.wants_all_parts && transaction.is_some() && changes.len() == before {
+                changes.push(Change { event: "part".into(), transaction, ..Change::default() });
+            }
+        }
+        let entry = Entry { index: record.index, changes, slots: None };
         Ok(Some(entry).filter(|entry| !entry.changes.is_empty()))
     }
 
@@ -131,7 +143,8 @@ impl Watch {
             is_asked_for && user.is_none_or(|user| user.may_read_in(db, key))
         };
         let keys: Vec<_> = keys_of(&request).map(|key| is_seen(key).then(|| key.clone())).collect();
-        let change = |key, event, request| Some(Change { db, key, kind, event, request });
+        let change =
+            |key, event, request| Some(Change { db, key, kind, event, request, transaction: None });
         match &keys[..] {
             [] if kind.is_none() => change(None, event, Some(request)),
             [Some(key)] | [Some(_), Some(key)] => change(Some(key.clone()), event, Some(request)),
@@ -219,23 +232,29 @@ impl Entry {
 impl Change {
     fn reply(self) -> Reply {
         let words = |words: Vec<Bytes>| Reply::Array(words.into_iter().map(Reply::Bulk).collect());
-        Reply::Array(vec![
+        let mark = |it: Transaction| Reply::Array(vec![Reply::Bulk(it.id), Reply::count(it.parts)]);
+        let fields = [
             Reply::count(self.db),
             Reply::bulk_or_null(self.key),
             Reply::bulk_or_null(self.kind.map(|kind| kind.name().into())),
             Reply::bulk(self.event),
             self.request.map_or(Reply::NullArray, words),
-        ])
+        ];
+        Reply::Array(fields.into_iter().chain(self.transaction.map(mark)).collect())
     }
 
     fn json(&self) -> Value {
         let words = |words: &Vec<Bytes>| Vec::from_iter(words.iter().map(|word| json_of(word)));
-        json!({
+        let mut change = json!({
             "db": self.db,
             "key": self.key.as_deref().map(json_of),
             "type": self.kind.map(Kind::name),
             "event": self.event,
             "command": self.request.as_ref().map(words),
-        })
+        });
+        if let Some(Transaction { id, parts }) = &self.transaction {
+            change["transaction"] = json!({ "id": json_of(id), "parts": parts });
+        }
+        change
     }
 }

@@ -7,10 +7,15 @@
 //! ```
 //! A request without an event is for replicas alone. The notes have only the low byte of the database, so readers
 //! take it from SELECT.
+//!
+//! `TALUS.PART id parts` and `TALUS.PART` enclose a shard's part of a cross-shard transaction. Redis replicas never
+//! receive them, because a sharded cluster has none.
 
 use bytes::{Bytes, BytesMut};
 use resp::{Reply, decode_replies, encode_request, number};
 use storage::{Effect, Fault, Kind, Record, Txn};
+
+const PART: &str = "TALUS.PART";
 
 /// The record of the entry that is being applied.
 #[derive(Default)]
@@ -42,6 +47,17 @@ impl Recorder {
         }
     }
 
+    /// Like [`Self::end_item`], for one of the `parts` of a cross-shard transaction. It is recorded even without effects.
+    #[doc(hidden)]
+    pub fn end_part(&mut self, txn: &mut Txn<'_>, id: &str, parts: u32) {
+        if !txn.is_split() || !txn.records_effects() {
+            return self.end_item(txn);
+        }
+        self.frame(&[PART, id, &parts.to_string()]);
+        self.end_item(txn);
+        self.frame(&[PART]);
+    }
+
     fn frame(&mut self, words: &[&str]) {
         encode_request(words, &mut self.stream);
         self.notes.extend([0; 3]);
@@ -64,19 +80,47 @@ pub(super) struct Recorded {
     pub request: Vec<Bytes>,
 }
 
+/// Identifies the cross-shard transaction that made a change.
+#[derive(Debug, Clone)]
+pub(super) struct Transaction {
+    pub id: Bytes,
+    /// The number of shards in which it changed data.
+    pub parts: u64,
+}
+
+/// Consecutive effects: a part of a cross-shard transaction, or the writes between such parts.
+pub(super) type Group = (Option<Transaction>, Vec<Recorded>);
+
 /// The effects in a record that have an event.
-pub(super) fn decode(record: &Record) -> storage::Result<Vec<Recorded>> {
+pub(super) fn decode(record: &Record) -> storage::Result<Vec<Group>> {
     let (mut notes, mut db) = (&record.notes[..], 0);
     let requests = decode_replies(&record.stream).ok();
-    let all = requests
+    let all: Option<Vec<Recorded>> = requests
         .and_then(|all| all.into_iter().map(|it| recorded(it, &mut notes, &mut db)).collect());
     let damaged = || Fault::Damaged {
         what: "backlog",
         detail: format!("the record of entry {}", record.index),
     };
-    let mut all: Vec<Recorded> = all.ok_or_else(damaged)?;
-    all.retain(|effect| !effect.event.is_empty());
-    Ok(all)
+    Ok(all.and_then(grouped).ok_or_else(damaged)?)
+}
+
+fn grouped(effects: Vec<Recorded>) -> Option<Vec<Group>> {
+    let mut groups: Vec<Group> = vec![(None, Vec::new())];
+    for effect in effects {
+        if !effect.event.is_empty() {
+            groups.last_mut()?.1.push(effect);
+            continue;
+        }
+        let transaction = match &effect.request[..] {
+            [name, id, parts] if name == PART => {
+                Some(Transaction { id: id.clone(), parts: number::parse_u64(parts)? })
+            }
+            [name] if name == PART => None,
+            _ => continue,
+        };
+        groups.push((transaction, Vec::new()));
+    }
+    Some(groups)
 }
 
 fn recorded(request: Reply, notes: &mut &[u8], db: &mut u32) -> Option<Recorded> {

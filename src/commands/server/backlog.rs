@@ -62,19 +62,20 @@ pub(super) const BACKLOG: Command = Command::write::<Limit>("talus|backlog", exa
     );
 
 /// `TALUS CHANGES`
-pub(super) const CHANGES: Command =
-    Command::admin("talus|changes", at_least(2), |args| Watch::parse(args).map(AdminVerb::Changes))
-        .dangerous()
-        .blocking()
-        .no_script()
-        .no_multi()
-        .since_level(MIGRATION_LEVEL)
-        .docs(
-            "7.2.0",
-            "O(N) where N is the size of the changes",
-            "Returns the changes after a cursor, and the next cursor.",
-            "[AFTER cursor] [BLOCK milliseconds:integer] [PREFIX prefix]... [TYPE type]...",
-        );
+pub(super) const CHANGES: Command = Command::admin("talus|changes", at_least(2), |args| {
+    Watch::parse(args).map(AdminVerb::Changes)
+})
+.dangerous()
+.blocking()
+.no_script()
+.no_multi()
+.since_level(MIGRATION_LEVEL)
+.docs(
+    "7.2.0",
+    "O(N) where N is the size of the changes",
+    "Returns the changes after a cursor, and the next cursor.",
+    "[AFTER cursor] [BLOCK milliseconds:integer] [PREFIX prefix]... [TYPE type]... [PARTS ALL]",
+);
 
 const fn syncs(
     name: &'static str,
