@@ -369,8 +369,9 @@ fn exports_and_backlogs() {
     let (shards, format, target) = (vec![1, 8193], "rdb".into(), "redis".into());
     check(
         "node.ExportRequest",
-        node::ExportRequest { route: Some(route()), shards, format, target },
+        node::ExportRequest { route: Some(route()), shards, format, target, pause: None },
     );
+    check("node.ExportRequest-pause", node::ExportRequest { pause: Some(7), ..Default::default() });
     let (shards, data) = (vec![state], text("keys"));
     let reply =
         node::ExportReply { shards, has_streams: true, has_field_ttls: true, data, is_last: true };

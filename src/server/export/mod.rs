@@ -1,12 +1,13 @@
 //! Exports of all data, from one snapshot of each shard: for `talus export`, `redis-cli --rdb`, SAVE and BGSAVE.
 //!
 //! Invariants
-//! * An export has each slot once.
-//! * Nobody waits for an export, and it is made no faster than it is taken.
+//! * An export has each slot once, and each cross-shard transaction whole or not at all (`pause`).
+//! * Nobody waits for an export once it has its snapshots, and it is made no faster than it is taken.
 //! * One that is not whole does not look so: its stream ends with an error, its file never gets its name.
 
 pub(crate) mod feed;
 mod parts;
+mod pause;
 pub(crate) mod records;
 pub(crate) mod redis_replicas;
 pub(crate) mod remote;

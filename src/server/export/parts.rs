@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures::future::{join, join_all};
 use futures::stream::{self, BoxStream, StreamExt};
 use proto::node::v1::ShardState;
-use raft::{NodeId, ShardId};
+use raft::{Mutant, NodeId, ShardId};
 use resp::ReplyError;
 use storage::{SLOTS, View};
 use tokio::sync::{mpsc, oneshot};
@@ -28,6 +28,7 @@ use talus_base::config::Consistency;
 use talus_commands::COMPATIBILITY_LEVEL;
 use talus_commands::effects::Cursor;
 use talus_commands::export::{Format, Preamble};
+use talus_replication::transaction::rows;
 
 /// Bytes of an export. An incomplete stream ends with an error.
 pub(super) type Pieces = BoxStream<'static, io::Result<Bytes>>;
@@ -54,7 +55,7 @@ pub(super) async fn open_all(
     let (mut failures, mut failing_since) = (Failures::new(), None);
     loop {
         let known = shards.routes().len();
-        let error = match open_known(server, shards, format, &mut failures).await {
+        let error = match open_consistent(server, shards, format, &mut failures).await {
             Ok(snapshots) => match cursor_of(&snapshots.states) {
                 Some(cursor) => return Ok((snapshots, cursor)),
                 None => {
@@ -76,11 +77,35 @@ pub(super) async fn open_all(
     }
 }
 
+/// Like [`open_known`], and ensures that the snapshots divide no transaction.
+async fn open_consistent(
+    server: &Arc<Server>,
+    shards: &Shards,
+    format: Format,
+    failures: &mut Failures,
+) -> Result<Snapshots, ReplyError> {
+    if !shards.copies_need_pause() {
+        let opened = open_known(server, shards, format, None, failures).await?;
+        if opened.states.len() == 1 {
+            return Ok(opened);
+        }
+        // The cluster may have split or finalized its upgrade meanwhile.
+        barrier(&shards.system).await?;
+        if !shards.copies_need_pause() {
+            return Ok(opened);
+        }
+    }
+    shards
+        .copy_while_paused(move |pause| open_known(server, shards, format, pause, failures))
+        .await?
+}
+
 /// Takes snapshots of the system shard and of the shards in the routing table, which may be outdated.
 async fn open_known(
     server: &Arc<Server>,
     shards: &Shards,
     format: Format,
+    pause: Option<u64>,
     failures: &mut Failures,
 ) -> Result<Snapshots, ReplyError> {
     let (me, mut assigned) = (shards.system.identity.node, assign(shards, failures)?);
@@ -88,11 +113,11 @@ async fn open_known(
     let local = async {
         let mut replicas = latest_replicas(shards, &own).await?;
         replicas.insert(0, Arc::clone(&shards.system));
-        open(Arc::clone(server), replicas, format).await
+        open(Arc::clone(server), replicas, format, pause).await
     };
     let mut calls = Vec::new();
     for (node, ids) in &assigned {
-        calls.push(remote::open(shards, *node, ids, format));
+        calls.push(remote::open(shards, *node, ids, format, pause));
     }
     let (mut all, parts) = join(local, join_all(calls)).await;
     *failures.entry(me).or_default() += u32::from(all.is_err());
@@ -158,9 +183,11 @@ pub(super) async fn open(
     server: Arc<Server>,
     replicas: Vec<Arc<Replica>>,
     format: Format,
+    pause: Option<u64>,
 ) -> Result<Snapshots, ReplyError> {
     let ((begin, begun), (pieces, made)) = (oneshot::channel(), mpsc::channel(PIECES_WAITING_MAX));
     let give = move |views: &mut [View<'_>], turn: &mut Turn| -> Result<(), ReplyError> {
+        pause.map_or(Ok(()), |id| check_paused(views, id))?;
         let head = describe(views).map_err(refusal)?;
         // If the receiver is gone, sending the first piece fails too.
         let _ = begin.send(head);
@@ -180,6 +207,18 @@ pub(super) async fn open(
         stream::once(ended).filter_map(|ended| async { ended.err().map(io::Error::other) });
     let pieces = ReceiverStream::new(made).map(|piece| Ok(piece.freeze())).chain(failure.map(Err));
     Ok(Snapshots { preamble, states, keys: vec![pieces.boxed()] })
+}
+
+/// Fails if a data shard may have admitted a transaction between the pause and its snapshot.
+fn check_paused(views: &[View<'_>], id: u64) -> Result<(), ReplyError> {
+    for view in views.iter().filter(|view| !view.slots().is_empty()) {
+        let gate = rows::gate(view).map_err(|fault| damage::of_view(view, &fault))?;
+        if !gate.has_pause(id) && !Mutant::CopyAfterPauseEnded.is_on() {
+            let why = "the pause of cross-shard transactions ended before its snapshot; retry";
+            return Err(unavailable(view.slots().start, why));
+        }
+    }
+    Ok(())
 }
 
 fn describe(views: &[View<'_>]) -> talus_commands::Result<(Preamble, Vec<ShardState>)> {

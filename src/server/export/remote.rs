@@ -47,12 +47,13 @@ pub(super) async fn open(
     node: NodeId,
     ids: &[ShardId],
     format: Format,
+    pause: Option<u64>,
 ) -> Result<(ExportReply, Pieces), Status> {
     let (mut client, route) = shards.dedicated_call(node)?;
     let [format, target] = format.names().map(String::from);
     let shards = ids.iter().map(|id| id.0).collect();
     let (start, requests) = mpsc::channel(2);
-    let _ = start.try_send(ExportRequest { route: Some(route), shards, format, target });
+    let _ = start.try_send(ExportRequest { route: Some(route), shards, format, target, pause });
     let opened = tokio::time::timeout(OPEN_MAX, client.export(ReceiverStream::new(requests))).await;
     let opened = opened.map_err(|_| Status::deadline_exceeded("taking the snapshots timed out"))?;
     let mut replies = opened?.into_inner();
@@ -123,5 +124,5 @@ async fn open_here(server: Arc<Server>, request: ExportRequest) -> Result<Snapsh
     let format = Format::named(&request.format, &request.target).filter(|_| !ids.is_empty());
     let format = format.ok_or_else(|| Status::invalid_argument("unknown format, or no shards"))?;
     let replicas = parts::latest_replicas(&shards, &ids).await.map_err(super::status)?;
-    parts::open(server, replicas, format).await.map_err(super::status)
+    parts::open(server, replicas, format, request.pause).await.map_err(super::status)
 }
