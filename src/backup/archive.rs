@@ -4,6 +4,8 @@
 //! * The note of its end is written after the segments, and after the mark of a gap that it passes over.
 //! * The note may lag, because object stores limit how often one object is overwritten.
 
+use std::ops::ControlFlow;
+
 use bytes::Bytes;
 use prost::Message;
 use raft::{Committed, ShardId};
@@ -205,6 +207,27 @@ impl Archive {
     pub async fn note(&self, span: Span) -> Result<Span> {
         let name = self.repository.path(&self.own(ARCHIVED));
         self.repository.location.put_json(&name, &span).await.map(|()| span)
+    }
+
+    /// Visits the entries up to `last` in reverse order, until a gap.
+    #[doc(hidden)]
+    pub async fn read_backwards(
+        &self,
+        mut last: u64,
+        mut visit: impl FnMut(Committed) -> ControlFlow<()>,
+    ) -> Result<()> {
+        let mut segments = self.segments().await?;
+        while let Some(segment) = segments.pop() {
+            if (segment.first..=segment.last).contains(&last) {
+                let mut entries = self.entries(segment).await?;
+                entries.retain(|entry| entry.index <= last);
+                if entries.into_iter().rev().try_for_each(&mut visit).is_break() {
+                    break;
+                }
+                last = segment.first.saturating_sub(1);
+            }
+        }
+        Ok(())
     }
 
     /// Removes the segments that have no entry after a log index.

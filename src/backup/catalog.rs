@@ -80,7 +80,7 @@ pub struct Part {
     /// The last entry of the shard's log that it holds.
     #[serde(default)]
     pub(super) index: u64,
-    /// Its log time.
+    /// Its log time, or an earlier one after which only pauses were logged.
     #[serde(default)]
     pub(super) time_ms: u64,
     /// Of its state, as `talus cluster digest` tells it.
@@ -243,6 +243,12 @@ impl Part {
     pub fn bytes(parts: &[Self]) -> u64 {
         let files = parts.iter().flat_map(|part| &part.files);
         files.fold(0, |sum, file| sum.saturating_add(file.bytes))
+    }
+
+    /// Records that the data has not changed since an earlier log time.
+    #[doc(hidden)]
+    pub fn backdate(&mut self, time_ms: u64) {
+        self.time_ms = self.time_ms.min(time_ms);
     }
 
     /// How much of it a backup has written itself.

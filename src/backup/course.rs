@@ -31,6 +31,18 @@ pub(super) struct Course {
     pub splits: bool,
 }
 
+impl Course {
+    /// The same course without the entries after `index`.
+    pub fn up_to(&self, index: u64) -> Self {
+        let mut course = self.clone();
+        if index < self.index {
+            course.segments.retain(|segment| segment.first <= index && self.after < index);
+            (course.index, course.last) = (index, None);
+        }
+        course
+    }
+}
+
 impl Repository {
     /// The way to a goal from the state after a log index, which a backup has or leads to.
     pub(super) async fn course(

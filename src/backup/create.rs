@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use futures::{StreamExt, TryStreamExt, stream};
+use raft::Mutant;
 use serde::{Deserialize, Serialize};
 use storage::Store;
 
@@ -15,6 +16,7 @@ use super::catalog::{BACKUPS, CHUNK_BYTES, FILES, Manifest, Part, StoredFile, ow
 use super::restore::{digest_of, open};
 use super::{BackupId, Check, Error, Meter, REQUESTS_MAX, Repository, Result, on_disk};
 use talus_base::clock::steady_clock_ms;
+use talus_replication::transaction::rows;
 
 /// The state of a replica at one log index, in hard links to its files.
 pub struct Checkpoint {
@@ -36,6 +38,18 @@ impl Checkpoint {
             Ok(Self { dir: dir.into(), id: BackupId { time_ms, index, node } })
         };
         on_disk(dir, take).await
+    }
+
+    /// Moves an earlier checkpoint of a data shard to `dir`, which the caller removes.
+    #[doc(hidden)]
+    pub async fn adopt(from: &Path, node: u64, dir: PathBuf) -> Result<Self> {
+        let adopt = move |from: &Path| -> io::Result<Self> {
+            std::fs::rename(from, &dir)?;
+            let record = Store::applied_in(&dir).map_err(io::Error::other)?;
+            let index = record.as_ref().map_or(Ok(0), raft::applied_index)?;
+            Ok(Self { dir, id: BackupId { time_ms: steady_clock_ms(), index, node } })
+        };
+        on_disk(from, adopt).await
     }
 
     /// The last log entry that it holds.
@@ -74,9 +88,24 @@ impl Repository {
     /// # Errors
     /// When the location or the disk fails.
     pub async fn write_part(&self, draft: Draft, of: Checkpoint, meter: &Meter) -> Result<Part> {
+        self.write_paused_part(draft, of, None, None, meter).await
+    }
+
+    /// Like [`Self::write_part`], but fails unless the checkpoint contains `pause`. It also shares files with an
+    /// `earlier` part of the same draft.
+    #[doc(hidden)]
+    pub async fn write_paused_part(
+        &self,
+        draft: Draft,
+        of: Checkpoint,
+        pause: Option<u64>,
+        earlier: Option<Part>,
+        meter: &Meter,
+    ) -> Result<Part> {
         // An attempt that was given up may still be writing, so not even the same shard has the same name twice.
         let owner = format!("{}.{:016x}", draft.id, rand::random::<u64>());
         let (node, mut stored) = (of.id.node, self.shared_files(draft).await?);
+        stored.extend(by_origin(Vec::from_iter(earlier)));
         let mut files = on_disk(&of.dir, move |dir| files_in(dir, node, &owner)).await?;
         let mut lacking = Vec::new();
         for file in &mut files {
@@ -92,6 +121,12 @@ impl Repository {
         }
         // Only now: opening a checkpoint changes its files.
         let store = open(&of.dir).await?;
+        if let Some(id) = pause.filter(|_| !Mutant::CopyAfterPauseEnded.is_on()) {
+            let gate = rows::gate(&store.view(0, 0)).map_err(|why| Error::local(&of.dir, why))?;
+            if !gate.has_pause(id) {
+                return Err(Error::pause_ended());
+            }
+        }
         let (slots, digest) = (store.slots(), digest_of(&store, &of.dir).await?);
         Ok(Part { slots, index: of.id.index, time_ms: store.log_time(), digest, files })
     }
@@ -129,8 +164,7 @@ impl Repository {
             Err(Error::Damaged { .. }) => self.mark(base, false).await.map(|()| Vec::new())?,
             parts => parts?,
         };
-        let files = parts.into_iter().flat_map(|part| part.files);
-        Ok(files.filter_map(|file| Some((file.origin.clone()?, file))).collect())
+        Ok(by_origin(parts))
     }
 
     async fn upload(&self, dir: &Path, file: &StoredFile, chunk: u64, meter: &Meter) -> Result<()> {
@@ -152,6 +186,11 @@ impl Repository {
         }
         Ok(())
     }
+}
+
+fn by_origin(parts: Vec<Part>) -> BTreeMap<String, StoredFile> {
+    let files = parts.into_iter().flat_map(|part| part.files);
+    files.filter_map(|file| Some((file.origin.clone()?, file))).collect()
 }
 
 fn files_in(dir: &Path, node: u64, owner: &str) -> io::Result<Vec<StoredFile>> {

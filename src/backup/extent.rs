@@ -14,6 +14,7 @@ use super::watermark::complete_ms;
 use super::{
     Archive, BackupId, Error, Gap, Part, Plan, REQUESTS_MAX, Repository, Restored, Result,
 };
+use talus_replication::transaction::{Message, Verb};
 
 /// The latest state of one shard that a backup and the archive lead to.
 #[doc(hidden)]
@@ -200,9 +201,13 @@ impl Archive {
     }
 }
 
-/// Counts commands and transactions, except for the cluster's own shard management.
+/// Counts commands and transactions, except for the cluster's own shard management. A cross-shard transaction counts
+/// once in each shard.
 fn writes_in(entry: &Entry) -> usize {
     let is_write = |item: &&Item| {
+        if let Some(Ok(message)) = Message::of(item) {
+            return matches!(message.verb, Some(Verb::Decide(_) | Verb::Commit(_)));
+        }
         let name = item.requests.first().and_then(|request| request.args.first());
         name.is_some_and(|name| name[..] != *b"TALUS.SHARD")
     };

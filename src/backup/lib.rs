@@ -23,13 +23,15 @@
 //! * Only committed entries are archived. They are the same at every node, so any may archive them, and twice.
 //! * Each shard has an archive of its own. That of a child goes on from the entry by which its parent splits.
 //! * A recovered shard skips all log indexes of its old incarnation, so a gap separates the two histories.
-//! * A restore gives the state that was asked for, or nothing.
+//! * A restore gives the state that was asked for, or nothing. Only a cross-shard transaction can make a shard stop
+//!   earlier, which the plan reports (`cut`).
 
 mod archive;
 mod bucket;
 mod catalog;
 mod course;
 mod create;
+mod cut;
 mod extent;
 mod flush;
 mod location;
@@ -41,6 +43,7 @@ mod replay;
 mod restore;
 mod schedule;
 mod seal;
+mod settle;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -55,6 +58,7 @@ use serde::{Deserialize, Serialize};
 pub use archive::{Archive, Gap, SEGMENT_BYTES, Span};
 pub use catalog::{Backup, BackupId, Check, Part, Repository};
 pub use create::{Checkpoint, Draft};
+pub use cut::{Shortened, messages_in};
 pub use extent::{Extent, Omitted, RangeExtent};
 pub use location::Location;
 pub use meter::Meter;
@@ -117,6 +121,13 @@ impl Error {
     /// Of a file or directory of this machine.
     pub fn local(path: &Path, why: impl Display) -> Self {
         Self::Local { place: path.display().to_string(), why: why.to_string() }
+    }
+
+    /// A checkpoint may contain a part of a transaction that the other checkpoints lack.
+    #[doc(hidden)]
+    pub fn pause_ended() -> Self {
+        let why = "the pause of cross-shard transactions ended before all checkpoints were taken";
+        Self::OutOfReach(why.into())
     }
 }
 

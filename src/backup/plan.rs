@@ -13,6 +13,7 @@ use storage::SLOTS;
 
 use super::archive::reach;
 use super::course::Course;
+use super::cut::{Cut, Shortened};
 use super::flush::ShardedFlush;
 use super::{
     BackupId, Check, Error, Part, Portion, REQUESTS_MAX, Repository, Result, Watermark, time_text,
@@ -96,6 +97,8 @@ pub struct Plan {
     pub(super) portion: Option<Portion>,
     /// One for each part of the backup that the scope needs.
     pub(super) courses: Vec<Course>,
+    /// Replaces the courses if several shards replay their archives.
+    pub(super) cut: Option<Cut>,
 }
 
 /// A resolved target, with the truncated last entry if it is a flush in an unsharded cluster.
@@ -114,7 +117,7 @@ impl Repository {
     #[doc(hidden)]
     pub async fn plan_with(&self, target: Target, sharding: Sharding) -> Result<Plan> {
         let (base, goal, last) = self.resolve(target, sharding.consistent).await?;
-        let portion = match sharding.part.filter(|part| *part != (1, 1)) {
+        let mut portion = match sharding.part.filter(|part| *part != (1, 1)) {
             Some(part) => Some(self.portion(&base, goal, part).await?),
             None => None,
         };
@@ -131,7 +134,30 @@ impl Repository {
         if last.is_some() {
             plan.courses.iter_mut().for_each(|it| it.last = last.clone());
         }
-        Ok(Plan { portion, ..plan })
+        let cut = self.cut_of(&plan).await?;
+        if let (Some(portion), Some(cut)) = (&mut portion, &cut) {
+            portion.bind_to(cut);
+        }
+        Ok(Plan { portion, cut, ..plan })
+    }
+
+    /// The cut covers all shards, whatever the scope, so that all parts of a restore agree on it.
+    async fn cut_of(&self, plan: &Plan) -> Result<Option<Cut>> {
+        let (base, goal) = (&plan.base, plan.goal);
+        if matches!(goal, Goal::Backup | Goal::Index(_)) || self.layout(base).await?.len() == 1 {
+            return Ok(None);
+        }
+        let starts =
+            Vec::from_iter(Part::by_shard(&base.parts).map(|(shard, it)| (shard, it.index)));
+        let mut roots = Vec::new();
+        for (shard, after) in starts {
+            let planned = plan.course_of(shard).cloned();
+            roots.push(match planned {
+                Some(course) => course,
+                None => self.course(base, shard, after, goal).await?,
+            });
+        }
+        self.cut(base, goal, roots).await.map(Some)
     }
 
     /// Plans the latest reachable state of a slot range.
@@ -187,7 +213,8 @@ impl Repository {
             .collect();
         let courses = stream::iter(starts).map(|(shard, at)| self.course(&base, shard, at, goal));
         let courses: Vec<_> = courses.buffered(REQUESTS_MAX).try_collect().await?;
-        let plan = Plan { backup: base.backup, goal, base, scope, portion: None, courses };
+        let plan =
+            Plan { backup: base.backup, goal, base, scope, portion: None, courses, cut: None };
         plan.check_is_passed(plan.courses.iter().map(|it| it.is_open && !it.splits))?;
         Ok(plan)
     }
@@ -340,6 +367,19 @@ impl Plan {
     #[doc(hidden)]
     pub fn portion(&self) -> Option<&Portion> {
         self.portion.as_ref()
+    }
+
+    /// The shards that stop before the recovery target because of a cross-shard transaction.
+    #[doc(hidden)]
+    pub fn shortened(&self) -> &[Shortened] {
+        self.cut.as_ref().map(|cut| cut.shortened.as_slice()).unwrap_or_default()
+    }
+
+    pub(super) fn course_of(&self, shard: ShardId) -> Option<&Course> {
+        match &self.cut {
+            Some(cut) => cut.courses.get(&shard),
+            None => self.courses.iter().find(|course| course.shard == shard),
+        }
     }
 
     /// Fails if all shards end before the plan's time. Without watermarks, an idle shard always seems to.

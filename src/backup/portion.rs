@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use storage::SLOTS;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::cut::Cut;
 use super::plan::{Base, Goal};
 use super::{Error, Part, Repository, Result};
 use talus_base::identity::Seed;
@@ -43,6 +44,15 @@ impl Portion {
         match (1..=portion.starts.len()).contains(&portion.number) {
             true => Ok(Some(portion)),
             false => Err(io::Error::other("the part number is out of range")),
+        }
+    }
+
+    /// Parts that end the logs at different entries could disagree on a transaction, so they get different IDs.
+    pub(super) fn bind_to(&mut self, cut: &Cut) {
+        if cut.has_dependencies {
+            let replayed = cut.courses.values().filter(|it| it.index > it.after);
+            let ends = Vec::from_iter(replayed.map(|it| (it.shard.0, it.index)));
+            self.restore = xxh3_64(format!("{} {ends:?}", self.restore).as_bytes());
         }
     }
 

@@ -17,7 +17,8 @@ use storage::{Options, SLOTS, Shared, Store};
 use tokio::time::sleep;
 
 use super::catalog::{BACKUPS, CHUNK_BYTES, FILES, Part, StoredFile, covers_once};
-use super::replay::{Replay, home_of};
+use super::plan::Scope;
+use super::replay::Replay;
 use super::{BackupId, Error, Meter, Plan, REQUESTS_MAX, Repository, Result, on_disk};
 use talus_base::config::Disk;
 use talus_base::identity::Seed;
@@ -58,37 +59,26 @@ impl Repository {
         keeps: bool,
         meter: &Meter,
     ) -> Result<Result<Vec<Restored>>> {
-        let all = self.parts(plan.backup).await?;
-        let parts: Vec<Part> = Part::by_shard(&all)
-            .filter(|(shard, part)| plan.scope.needs(*shard, &part.slots))
-            .map(|(_, part)| part.clone())
-            .collect();
+        let parts = self.parts(plan.backup).await?;
         if let Some(portion) = plan.portion.clone() {
             on_disk(&seed.dir(), move |dir| portion.write(dir)).await?;
         }
-        let (bytes, mut restored) = (Part::bytes(&parts), Ok(Vec::new()));
+        let (scope, first_store) = (plan.scope.clone(), seed.store_dir());
+        // Stores are narrowed to the scope at the end.
+        let keeps = keeps || scope != Scope::ALL;
+        let replay = Replay { repository: self, plan, scope, first_store, keeps, meter };
+        let bytes = replay.bytes(&parts);
         on_disk(&seed.dir(), move |dir| check_room(dir, if keeps { bytes } else { 0 })).await?;
         meter.begin(bytes);
-        let replay = Replay { repository: self, plan, seed, keeps, meter };
-        for (part, course) in parts.iter().zip(&plan.courses) {
-            let dir = replay.store_dir(course.shard);
-            let home = home_of(dir.clone());
-            on_disk(&home, |home| std::fs::create_dir_all(home)).await?;
-            let fetched = self.fetch_part(plan.backup, part, &dir, 0, meter).await?;
-            on_disk(&home, sync_dir).await?;
-            if let Ok(earlier) = restored {
-                restored = replay.part(course, fetched).await.map(|more| [earlier, more].concat());
-            }
-            if keeps && restored.is_err() {
-                break;
-            }
-            replay.make_room(course.shard).await?;
-        }
-        Ok(restored.and_then(|shards| whole(plan, shards)))
+        Ok(match replay.run(&parts).await? {
+            Ok(shards) => replay.finish(&parts, shards).await.and_then(|all| whole(plan, all)),
+            Err(error) => Err(error),
+        })
     }
 
     /// Restores the latest state of a slot range, stopping at a gap in an archive. The stores are at
-    /// [`Seed::shard_dir`] and cover exactly that range. There are several if it has been split.
+    /// [`Seed::shard_dir`] and cover exactly that range. There are several if it has been split. They keep their
+    /// prepared transactions, which the running cluster resolves.
     #[doc(hidden)]
     pub async fn restore_range(
         &self,

@@ -1,6 +1,7 @@
 //! Backups of a keyspace without a node, in a directory.
 
 mod shards;
+mod transactions;
 
 use std::path::PathBuf;
 

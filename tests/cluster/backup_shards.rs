@@ -107,11 +107,10 @@ fn shards_split_and_users_change_while_a_backup_is_taken() {
     begin_job(node);
     until("the first shard", || writes_a_shard(node));
     node.expect(&["split", "--shards", "4"], 0, &[]);
-    // The later shards have these at log indexes that the restored system shard has yet to reach.
     (0..50).for_each(|at| assert_eq!(node.say(&format!("ACL SETUSER late{at}")), "OK"));
     backups.read("list", &[], 1, &["has no backups"]);
     set_rate(&cluster, "0");
-    assert!(await_job(node).contains("of 3 shards"), "{}", await_job(node));
+    assert!(await_job(node).contains("of 2 shards"), "{}", await_job(node));
     drop(cluster);
 
     let cluster = backups.found("restored", &[]);

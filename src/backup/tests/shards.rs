@@ -6,8 +6,8 @@ use super::*;
 use talus_replication::keyspace::{level, split};
 
 const SYSTEM: ShardId = ShardId::SYSTEM;
-const LOWER: ShardId = ShardId(1);
-const UPPER: ShardId = ShardId(8193);
+pub(super) const LOWER: ShardId = ShardId(1);
+pub(super) const UPPER: ShardId = ShardId(8193);
 const CONSISTENT: Sharding = Sharding { consistent: true, part: None };
 
 fn write(now_ms: u64, lines: &[&str]) -> Bytes {
@@ -21,7 +21,7 @@ fn write(now_ms: u64, lines: &[&str]) -> Bytes {
 
 impl World {
     /// Each half has one key and ends at index 4. The system shard ends at index 3.
-    async fn in_halves() -> Self {
+    pub(super) async fn in_halves() -> Self {
         let mut world = Self::new();
         world.write(&["SET a x", "SET b x"]);
         world.backup().await;
@@ -30,7 +30,7 @@ impl World {
         world
     }
 
-    async fn append(&self, shard: ShardId, after: u64, commands: &[Bytes]) {
+    pub(super) async fn append(&self, shard: ShardId, after: u64, commands: &[Bytes]) {
         let entry = |(index, command)| Committed { index, term: 1, command: Some(command) };
         let entries = (after + 1..).zip(commands.iter().cloned()).map(entry).collect();
         self.repository.archive(shard).append(Span::after(after), entries).await.unwrap();
@@ -41,7 +41,7 @@ impl World {
         self.repository.write_watermarks(1, &all).await.unwrap();
     }
 
-    async fn run(&self, target: Target, sharding: Sharding) -> (Plan, Vec<Restored>) {
+    pub(super) async fn run(&self, target: Target, sharding: Sharding) -> (Plan, Vec<Restored>) {
         let plan = self.repository.plan_with(target, sharding).await.unwrap();
         let seed = Seed::begin(&self.scratch()).unwrap();
         let restored = self.repository.restore(&plan, &seed, true, &unlimited()).await;
@@ -56,7 +56,7 @@ impl World {
     }
 }
 
-fn keys(shards: &[Restored]) -> Vec<u64> {
+pub(super) fn keys(shards: &[Restored]) -> Vec<u64> {
     shards.iter().filter(|it| !it.slots.is_empty()).map(|it| it.keys).collect()
 }
 

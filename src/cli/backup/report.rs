@@ -22,6 +22,16 @@ impl Report<'_> {
         lines.extend(self.early_shards().iter().map(|(slots, time_ms)| {
             format!("{}: as of {}, where the archived log ends", name(slots), time_text(*time_ms))
         }));
+        lines.extend(self.plan.shortened().iter().map(|it| {
+            format!(
+                "shard {}: omitted {} log entries from {} on, because shard {} lacks its part of \
+                 a cross-shard transaction",
+                it.first_slot,
+                it.entries,
+                time_text(it.time_ms),
+                it.needed_slot
+            )
+        }));
         lines.extend(self.omitted.iter().flatten().map(|Omitted { slots, writes, last_ms }| {
             let last = time_text(*last_ms);
             format!("{}: omitted {writes} archived writes, the last from {last}", name(slots))
@@ -46,6 +56,13 @@ impl Report<'_> {
                  write to another shard is missing{advice}"
             ));
         }
+        if let Some(time_ms) = self.plan.shortened().iter().map(|it| it.time_ms).min() {
+            warnings.push(format!(
+                "some archived writes from {} on are omitted, so that no cross-shard transaction \
+                 is restored in part",
+                time_text(time_ms)
+            ));
+        }
         if let Some((_, Some(previous))) = self.plan.flush_ms() {
             warnings.push(format!(
                 "another flush ran shortly before this one; to restore the state before that \
@@ -64,6 +81,9 @@ impl Report<'_> {
             (Some(time), _) => format!("at {}", time_text(time)),
             (None, _) if self.extents.is_none() => {
                 format!("with all writes up to {}", time_text(self.plan.backup.time_ms))
+            }
+            (None, _) if !self.plan.shortened().is_empty() => {
+                format!("with archived writes up to {}", time_text(self.latest_ms()))
             }
             (None, _) => {
                 let last = time_text(self.latest_ms());

@@ -67,6 +67,8 @@ pub(crate) enum Order {
     WritePart { draft: Draft, first: u16 },
     /// Restore that part, to see that it does.
     VerifyPart { backup: BackupId, first: u16 },
+    /// Work on the checkpoints of a backup that pauses cross-shard transactions.
+    Checkpoint(Box<backup::held::Step>),
     /// List the location, and report whether it has this backup.
     FindBackup { backup: BackupId },
     /// Report the current votes in these shards, which confirm watermarks.
@@ -96,6 +98,7 @@ impl Order {
             Self::Backup { .. } | Self::BackupJob | Self::Settings => 10,
             Self::Commands { .. } => guests::TIME_MAX.as_secs() + 1,
             Self::WritePart { .. } | Self::VerifyPart { .. } => backup::parts::PART_MAX.as_secs(),
+            Self::Checkpoint(_) => backup::parts::PART_MAX.as_secs(),
             Self::FindBackup { .. } => 10,
             Self::Votes { .. } => 3,
             Self::Recover(step) => step.limit_s(),
@@ -219,6 +222,7 @@ fn carry_out(server: &Arc<Server>, order: Order) -> BoxFuture<'_, Result<Value, 
             Order::VerifyPart { backup, first } => {
                 return Ok(json!(backup::parts::verify(server, backup, first).await?));
             }
+            Order::Checkpoint(step) => return step.carry_out(server).await,
             Order::FindBackup { backup } => return Ok(json!(backup::find(server, backup).await?)),
             Order::Votes { shards } => {
                 let votes = backup::watermark::votes(server.shards.load_full(), shards).await;

@@ -112,7 +112,11 @@ async fn is_own(of: &Repository, replica: &Replica, span: Span, limit: Duration)
     }
 }
 
-async fn entries_after(replica: &Replica, index: u64, bytes: usize) -> Result<Vec<Committed>> {
+pub(super) async fn entries_after(
+    replica: &Replica,
+    index: u64,
+    bytes: usize,
+) -> Result<Vec<Committed>> {
     let Replica { consensus, wal, .. } = replica;
     let log = wal.shard(Roster::log_of(consensus.shard(), consensus.node()), None);
     let entries = consensus.applied_after(log, index, bytes).await;

@@ -6,7 +6,9 @@
 //! Invariants
 //! * A node runs one job at a time.
 //! * Each part is taken behind a barrier of its own shard, which begins after the job has.
+//! * The parts hold each cross-shard transaction whole or not at all (`paused`).
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use futures::{StreamExt, TryStreamExt, stream};
@@ -14,6 +16,7 @@ use raft::NodeId;
 use storage::SLOTS;
 
 use super::parts::{Worker, delegate};
+use super::{held, paused};
 use crate::api::orders::Order;
 use talus_admin::{Code, Refusal};
 use talus_backup::{BackupId, Draft, Error, Job, Part, Phase, Result, Task};
@@ -21,7 +24,7 @@ use talus_base::clock::wall_clock_ms;
 use talus_server::Server;
 
 /// So many parts are asked for at a time. Each node works on one.
-const PARTS_MAX: usize = 16;
+pub(super) const PARTS_MAX: usize = 16;
 
 /// Begins a job, which goes on by itself.
 pub(crate) fn begin(server: &Arc<Server>, task: Task) -> Result<Job, Refusal> {
@@ -52,6 +55,14 @@ fn unshared_text(nodes: &[NodeId]) -> String {
         "; the location is not shared with {nodes}: give all nodes the same bucket or shared \
          directory as backup.location"
     )
+}
+
+/// The slots of the data shards in the routing table. Each may have split since.
+pub(super) fn known_ranges(server: &Server) -> Vec<Range<u16>> {
+    let shards = server.shards.load_full();
+    shards.learn(0);
+    let bounds = Vec::from_iter(shards.routes().iter().map(|it| it.first()).chain([SLOTS]));
+    bounds.windows(2).map(|it| it[0]..it[1]).collect()
 }
 
 struct Work {
@@ -120,12 +131,19 @@ impl Work {
         if system.slots.end == SLOTS {
             return Ok(vec![system]);
         }
-        let shards = self.server.shards.load_full();
-        shards.learn(0);
-        let bounds = Vec::from_iter(shards.routes().iter().map(|it| it.first()).chain([SLOTS]));
-        let walks =
-            stream::iter(1..bounds.len()).map(|at| self.walk(draft, bounds[at - 1], bounds[at]));
-        let mut parts = walks.buffer_unordered(PARTS_MAX).try_concat().await?;
+        let (shards, mut parts) = (self.server.shards.load_full(), Vec::new());
+        let mut needs_pause = shards.copies_need_pause();
+        if !needs_pause {
+            let ranges = stream::iter(known_ranges(&self.server));
+            let walks = ranges.map(|slots| self.walk(draft, slots.start, slots.end));
+            parts = walks.buffer_unordered(PARTS_MAX).try_concat().await?;
+            // The feature level may have risen meanwhile.
+            held::barrier(&shards.system).await?;
+            needs_pause = shards.copies_need_pause();
+        }
+        if needs_pause {
+            parts = paused::write_parts(&self.server, draft, parts, &self.own.meter).await?;
+        }
         parts.sort_by_key(|part| part.slots.start);
         parts.insert(0, system);
         Ok(parts)
@@ -136,7 +154,7 @@ impl Work {
         let mut parts = Vec::new();
         while first < end {
             let order = || Order::WritePart { draft, first };
-            let part: Part = delegate(&self.server, first, order).await?;
+            let part: Part = delegate(&self.server, first, &[], order).await?;
             self.own.meter.count(part.bytes_written_by(draft.id));
             first = part.slots.end;
             parts.push(part);
@@ -154,7 +172,8 @@ impl Work {
 
     async fn verify_shard(&self, backup: BackupId, part: &Part) -> Result<()> {
         let first = part.slots.start;
-        let verified = delegate(&self.server, first, || Order::VerifyPart { backup, first }).await;
+        let verified =
+            delegate(&self.server, first, &[], || Order::VerifyPart { backup, first }).await;
         verified.map(|()| self.own.meter.count(Part::bytes(std::slice::from_ref(part))))
     }
 

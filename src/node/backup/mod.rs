@@ -9,8 +9,10 @@
 //! * Whatever fails here is a warning; the node serves on.
 
 mod archiver;
+pub(super) mod held;
 pub(super) mod job;
 pub(super) mod parts;
+mod paused;
 pub(crate) mod restore;
 pub(super) mod watermark;
 
@@ -48,6 +50,8 @@ pub(super) fn location(config: &Config) -> Result<Option<Location>, Failure> {
 /// Looks after backups for as long as the node runs.
 pub(super) fn start(server: &Arc<Server>, location: Option<Location>) {
     parts::remove_scratch(server, &server.replica.load());
+    // It exists only after a sharded backup.
+    let _ = std::fs::remove_dir_all(server.replica.load().checkpoints_dir());
     let Some(location) = location else { return };
     server.backups.location.get_or_init(|| location.clone());
     tokio::spawn(archiver::run(Arc::clone(server), location.clone()));

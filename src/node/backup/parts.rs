@@ -35,15 +35,18 @@ const PAUSE: Duration = Duration::from_millis(250);
 /// What a node that was asked for a part answers, unless it declines.
 type Outcome<T> = Result<Result<T>, Refusal>;
 
-/// Has some node carry out an order about the shard that begins at a slot.
+/// Has some node carry out an order about the shard that begins at a slot. Nodes that have `failed` are tried last.
 pub(super) async fn delegate<T: DeserializeOwned>(
     server: &Arc<Server>,
     first: u16,
+    failed: &[NodeId],
     order: impl Fn() -> Order,
 ) -> Result<T> {
     let (mut failure, mut deadline) = ("none of its replicas is reachable".to_owned(), None);
     while deadline.is_none_or(|deadline| now() < deadline) {
-        for node in candidates(&server.replica.load_full(), first) {
+        let mut nodes = candidates(&server.replica.load_full(), first);
+        nodes.sort_by_key(|node| failed.iter().rposition(|it| it == node));
+        for node in nodes {
             match ask(server, node, order()).await {
                 Ok(outcome @ (Ok(_) | Err(Error::Damaged { .. }))) => return outcome,
                 Ok(Err(why)) => failure = format!("node {node}: {why}"),
@@ -66,7 +69,11 @@ fn candidates(system: &Replica, first: u16) -> Vec<NodeId> {
     members.into_iter().map(|(id, _)| id).collect()
 }
 
-async fn ask<T: DeserializeOwned>(server: &Arc<Server>, node: NodeId, order: Order) -> Outcome<T> {
+pub(super) async fn ask<T: DeserializeOwned>(
+    server: &Arc<Server>,
+    node: NodeId,
+    order: Order,
+) -> Outcome<T> {
     let consensus = &server.replica.load_full().consensus;
     let is_gone = async {
         let is_heard = || consensus.silence_of(node).is_some_and(|it| it < PATIENCE);
@@ -80,12 +87,16 @@ async fn ask<T: DeserializeOwned>(server: &Arc<Server>, node: NodeId, order: Ord
     }
 }
 
-/// Writes the part of the shard that begins at a slot, if this node has a replica of it.
-pub(crate) async fn write(server: &Arc<Server>, draft: Draft, first: u16) -> Outcome<Part> {
+/// This node's replica of the shard that begins at a slot. Without one, it declines the order.
+pub(super) fn replica_at(server: &Server, first: u16) -> Result<Arc<Replica>, Refusal> {
     let route = server.shards.load().route_of(first);
     let replica = route.serving().filter(|_| route.shard == ShardId::from_slot(first));
-    let replica = replica
-        .ok_or_else(|| Refusal::new(Code::NotFound, "this node has no replica of the shard"))?;
+    replica.ok_or_else(|| Refusal::new(Code::NotFound, "this node has no replica of the shard"))
+}
+
+/// Writes the part of the shard that begins at a slot, if this node has a replica of it.
+pub(crate) async fn write(server: &Arc<Server>, draft: Draft, first: u16) -> Outcome<Part> {
+    let replica = replica_at(server, first)?;
     let worker = Worker::new(server)?;
     to_the_end(async move {
         let written = async {
@@ -110,7 +121,7 @@ pub(crate) async fn verify(server: &Arc<Server>, id: BackupId, first: u16) -> Ou
 }
 
 /// Runs work that cleans up after itself, and so must not be dropped.
-async fn to_the_end<T: Send + 'static>(
+pub(super) async fn to_the_end<T: Send + 'static>(
     work: impl Future<Output = Result<T>> + Send + 'static,
 ) -> Outcome<T> {
     tokio::spawn(work).await.map_err(|error| Refusal::new(Code::Fault, error.to_string()))
@@ -167,7 +178,7 @@ impl Worker {
 
     /// One with every write that the shard has acknowledged, and which its archive has reached. To be taken [in turn](Self::in_turn).
     pub async fn checkpoint(&self, of: &Replica) -> Result<Checkpoint> {
-        of.consensus.read_index().await.map_err(|why| Error::OutOfReach(why.to_string()))?;
+        super::held::barrier(of).await?;
         let taken =
             Checkpoint::take(of.current.load_full(), of.identity.node, &of.backup_dir()).await?;
         super::archiver::catch_up(&self.repository, of, taken.index()).await.map(|()| taken)

@@ -3,6 +3,7 @@
 //! Its shards may be of different moments, and all their logs go on from there. So it keeps the data, and nothing that
 //! names a node of the old cluster or an index in another shard's log.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
 
@@ -10,8 +11,11 @@ use bytes::Bytes;
 use raft::sync_dir;
 use storage::{Store, Txn};
 
+use super::participant::settle_all;
 use super::shard::{self, Common};
 use super::{Home, fault, level, sessions};
+use crate::transaction::rows;
+use talus_commands::COMPATIBILITY_LEVEL;
 
 /// Expired keys and fields that one transaction removes.
 const SWEEP_BATCH: usize = 10_000;
@@ -55,6 +59,10 @@ pub fn copy_within(
     store.checkpoint(&dir).map_err(fault)?;
     let copy = home.open()?;
     let is_system = !copy.is_split() || copy.slots().is_empty();
+    if copy.level() >= COMPATIBILITY_LEVEL {
+        // A restore has already ended the intents. Records, fences and pauses belong to the old cluster.
+        settle_all(&copy, &BTreeSet::new())?;
+    }
     if slots != store.slots() {
         narrow(&copy, slots, record.clone())?;
     }
@@ -76,9 +84,21 @@ pub fn copy_within(
 }
 
 /// Restricts a store to some of its slots, and leaves it unsettled.
+///
+/// Its intents are discarded, because their keys may leave the range. Its records stay if it remains the same shard.
 #[doc(hidden)]
 pub fn narrow(store: &Store, slots: Range<u16>, record: Bytes) -> io::Result<()> {
+    let mut records = rows::records(&store.view(0, 0)).map_err(fault)?;
+    if slots.start != store.slots().start {
+        records.clear();
+    }
+    if store.has_transactions() {
+        settle_all(store, &BTreeSet::new())?;
+    }
     let mut txn = settle(store)?;
+    for it in records {
+        rows::put(&mut txn, &rows::name(rows::RECORDS, it.id), &it);
+    }
     txn.narrow(slots);
     store.commit(txn, record).map(drop).map_err(fault)
 }

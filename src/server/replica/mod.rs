@@ -286,10 +286,17 @@ impl Replica {
         self.life.lock().backup_dir()
     }
 
+    /// Where the checkpoints of a sharded backup wait for their upload.
+    #[doc(hidden)]
+    pub fn checkpoints_dir(&self) -> PathBuf {
+        self.state_dir().join("checkpoints")
+    }
+
     /// Bytes of the files of all replicas of its node.
     pub fn disk_bytes(&self) -> u64 {
         let life = self.life.lock().clone();
-        bytes_below(life.dir()).saturating_sub(bytes_below(&life.backup_dir()))
+        let backups = bytes_below(&life.backup_dir()) + bytes_below(&self.checkpoints_dir());
+        bytes_below(life.dir()).saturating_sub(backups)
     }
 }
 
