@@ -4,6 +4,7 @@
 //! that this needs, one survivor bootstraps a new cluster from the writes that it has applied. The new cluster has another
 //! ID, so it rejects the old members. In both cases, `fence` stops old members that return.
 
+mod evidence;
 mod fence;
 mod inventory;
 mod plan;
@@ -13,6 +14,7 @@ mod steps;
 mod tail;
 #[cfg(test)]
 mod tests;
+mod torn;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -132,7 +132,7 @@ impl Survey {
     }
 
     /// Shards only split, so every boundary that any source knows is still a boundary.
-    fn ranges(&self) -> Vec<Range<u16>> {
+    pub fn ranges(&self) -> Vec<Range<u16>> {
         let mut bounds = BTreeSet::from([0, SLOTS]);
         bounds.extend(self.rows.iter().flat_map(|(first, row)| [*first, row.end]));
         bounds.extend(self.survivors.values().flat_map(|it| it.replicas.keys().copied()));
@@ -148,7 +148,7 @@ impl Survey {
         self.survivors.iter().filter_map(move |(id, it)| Some((*id, it.replicas.get(&first)?)))
     }
 
-    fn best_replica(&self, first: u16) -> Option<(NodeId, &Contents)> {
+    pub fn best_replica(&self, first: u16) -> Option<(NodeId, &Contents)> {
         let all = self.survivors.iter().filter_map(|(id, it)| Some((*id, it.covering(first)?)));
         all.max_by_key(|(id, it)| (it.slots.start, it.last, !self.survivors[id].is_read_replica))
     }

@@ -75,7 +75,7 @@ async fn advise_backup(server: &Server, repair: &Repair) -> Option<String> {
     })
 }
 
-async fn backup_extent(server: &Server, repair: &Repair) -> Result<RangeExtent, String> {
+pub(super) async fn backup_extent(server: &Server, repair: &Repair) -> Result<RangeExtent, String> {
     let repository = crate::backup::repository(server).map_err(|why| why.message)?.failing_fast();
     repository.range_extent(repair.slots.clone()).await.map_err(|why| why.to_string())
 }

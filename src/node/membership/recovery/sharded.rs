@@ -22,6 +22,7 @@ use super::inventory::Inventory;
 use super::plan::{Plan, Repair, Source, Survey};
 use super::report;
 use super::steps::{self, CommonRequest, RecoveryStep, Step, retry, run_on};
+use super::torn::Torn;
 use crate::api::orders::{self, Order};
 use talus_admin::routes::Recovery;
 use talus_admin::{Code, Done, Refusal};
@@ -44,7 +45,7 @@ pub(super) async fn recover(server: &Arc<Server>, request: Recovery) -> Result<D
     let node = server.replica.load().identity.node;
     let coordinator = Coordinator { server: Arc::clone(server), node, request };
     if !coordinator.request.is_confirmed {
-        let (_, _, losses) = coordinator.prepare().await?;
+        let (.., losses) = coordinator.prepare().await?;
         let text =
             format!("recovery would rebuild the shards without a quorum, and give up{losses}");
         return Err(Refusal::new(Code::WouldBreak, text).help(super::CONFIRM));
@@ -66,9 +67,10 @@ struct Coordinator {
 
 impl Coordinator {
     async fn run(&self) -> Result<Done, Refusal> {
-        let (survey, plan, losses) = self.prepare().await?;
+        let (survey, plan, torn, losses) = self.prepare().await?;
         tracing::warn!("starting a recovery that gives up{losses}");
-        self.execute(&survey, &plan).await.map_err(|why| {
+        torn.lines().iter().for_each(|line| tracing::warn!("possibly torn {line}"));
+        self.execute(&survey, &plan, &torn).await.map_err(|why| {
             let text = format!("the recovery is incomplete: {why}");
             tracing::error!("{text}");
             Refusal::new(Code::Fault, text)
@@ -85,14 +87,16 @@ impl Coordinator {
     }
 
     /// Makes every check that needs no change, and describes what would be lost.
-    async fn prepare(&self) -> Result<(Survey, Plan, String), Refusal> {
+    async fn prepare(&self) -> Result<(Survey, Plan, Torn, String), Refusal> {
         let (survey, plan) = self.plan().await?;
         check_request(&self.request, &survey, &plan)?;
         let losses = report::losses(&self.server, &plan).await?;
-        Ok((survey, plan, losses))
+        let torn = Torn::find(&self.server, &survey, &plan).await;
+        let losses = format!("{losses}{}", torn.text());
+        Ok((survey, plan, torn, losses))
     }
 
-    async fn execute(&self, survey: &Survey, approved: &Plan) -> Result<(), Refusal> {
+    async fn execute(&self, survey: &Survey, approved: &Plan, torn: &Torn) -> Result<(), Refusal> {
         let (server, shards) = (&self.server, self.server.shards.load_full());
         if !Mutant::RecoveryWithoutFence.is_on() {
             self.on_all::<()>(survey, Step::Expel { nodes: approved.lost.clone() }).await?;
@@ -114,8 +118,8 @@ impl Coordinator {
         // Rebuilding an ancestor deletes the keys that it holds for its descendants.
         let (descendants, others): (Vec<_>, Vec<_>) =
             repairs.into_iter().partition(|it| matches!(it.source, Source::Ancestor(_)));
-        self.rebuild(descendants).await?;
-        self.rebuild(others).await
+        self.rebuild(descendants, torn).await?;
+        self.rebuild(others, torn).await
     }
 
     async fn rebuild_system(&self, approved: &Plan) -> Result<(), Refusal> {
@@ -129,23 +133,24 @@ impl Coordinator {
     }
 
     /// Nodes work in parallel, each on one shard at a time. A failed shard does not stop the others.
-    async fn rebuild(&self, repairs: Vec<Repair>) -> Result<(), Refusal> {
+    async fn rebuild(&self, repairs: Vec<Repair>, torn: &Torn) -> Result<(), Refusal> {
         let mut by_node = BTreeMap::<NodeId, Vec<Repair>>::new();
         repairs.into_iter().for_each(|it| by_node.entry(it.node).or_default().push(it));
         let queues = by_node.into_values().map(|queue| async move {
             let mut result = Ok(());
             for repair in queue {
-                result = result.and(self.rebuild_shard(repair).await);
+                result = result.and(self.rebuild_shard(repair, torn).await);
             }
             result
         });
         join_all(queues).await.into_iter().collect()
     }
 
-    async fn rebuild_shard(&self, repair: Repair) -> Result<(), Refusal> {
+    async fn rebuild_shard(&self, repair: Repair, torn: &Torn) -> Result<(), Refusal> {
         let (first, term) = (repair.slots.start, repair.used.term + steps::TERM_GAP);
-        let rebuilt =
-            run_on::<()>(&self.server, repair.node, Step::Rebuild(Box::new(repair))).await;
+        let (node, fences) = (repair.node, torn.fences.clone());
+        let step = Step::Rebuild { repair: Box::new(repair), fences };
+        let rebuilt = run_on::<()>(&self.server, node, step).await;
         rebuilt.map_err(|why| fault(format!("shard {first}: {why}")))?;
         retry(move || async move {
             let map = self.server.shards.load().map();

@@ -17,6 +17,7 @@ use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
+use super::evidence::{Id, Search};
 use super::inventory::Inventory;
 use super::plan::{Repair, Source, Used};
 use super::tail;
@@ -29,6 +30,7 @@ use talus_backup::Meter;
 use talus_base::identity::{Roster, Seed};
 use talus_replication::keyspace::recovery::{prepare_data, prepare_system};
 use talus_replication::keyspace::shard::Common;
+use talus_replication::transaction::TxnId;
 use talus_server::{Replica, Server, Shards};
 
 /// A new incarnation skips this many terms, because lost members may have held elections that no survivor saw.
@@ -54,6 +56,8 @@ pub(super) type CommonRequest = Vec<Vec<u8>>;
 pub(super) enum Step {
     /// Returns the node's [`Inventory`].
     Inventory,
+    /// Returns the evidence of torn transactions in one shard.
+    Search(Search),
     /// Permanently refuses messages from these nodes.
     Expel {
         nodes: BTreeSet<NodeId>,
@@ -72,7 +76,10 @@ pub(super) enum Step {
     CommitLog {
         slots: Range<u16>,
     },
-    Rebuild(Box<Repair>),
+    Rebuild {
+        repair: Box<Repair>,
+        fences: BTreeSet<Id>,
+    },
 }
 
 /// A step as part of an [`Order`].
@@ -84,7 +91,8 @@ impl RecoveryStep {
     pub fn limit_s(&self) -> u64 {
         match self.0 {
             Step::Inventory => 10,
-            Step::Rebuild(_) => 24 * 3600,
+            Step::Search(_) => 20,
+            Step::Rebuild { .. } => 24 * 3600,
             _ => 600,
         }
     }
@@ -119,6 +127,7 @@ async fn run(server: Arc<Server>, shards: Arc<Shards>, step: Step) -> io::Result
     let system = Arc::clone(&shards.system);
     match step {
         Step::Inventory => return Ok(json!(Inventory::take(&shards, roster_of(&shards)?).await?)),
+        Step::Search(search) => return Ok(json!(search.run(&server).await?)),
         Step::Expel { nodes } => {
             system.consensus.expel(&nodes);
             let mark = move || system.mark(|marks| marks.expelled.extend(nodes));
@@ -142,7 +151,10 @@ async fn run(server: Arc<Server>, shards: Arc<Shards>, step: Step) -> io::Result
         Step::RebuildSystem { used, common } => {
             with_scratch(&system, rebuild_system(&server, &system, used, common)).await?;
         }
-        Step::Rebuild(repair) => with_scratch(&system, rebuild(&server, &shards, *repair)).await?,
+        Step::Rebuild { repair, fences } => {
+            let fences = Vec::from_iter(fences.into_iter().map(TxnId::from_bytes));
+            with_scratch(&system, rebuild(&server, &shards, *repair, fences)).await?;
+        }
     }
     Ok(Value::Null)
 }
@@ -192,7 +204,12 @@ async fn rebuild_system(
     Ok(())
 }
 
-async fn rebuild(server: &Arc<Server>, shards: &Shards, repair: Repair) -> io::Result<()> {
+async fn rebuild(
+    server: &Arc<Server>,
+    shards: &Shards,
+    repair: Repair,
+    fences: Vec<TxnId>,
+) -> io::Result<()> {
     catch_up(shards).await?;
     let Repair { slots, source, used, descendants, .. } = repair;
     let scratch = scratch_dir(&shards.system);
@@ -212,12 +229,13 @@ async fn rebuild(server: &Arc<Server>, shards: &Shards, repair: Repair) -> io::R
             // The archive can contain a split that no survivor knows of.
             for part in parts {
                 let used = Used { index: used.index.max(part.index), ..used };
-                install(server, shards, seed.shard_dir(part.slots.start), part.slots, used).await?;
+                let copy = seed.shard_dir(part.slots.start);
+                install(server, shards, copy, part.slots, used, fences.clone()).await?;
             }
             return Ok(());
         }
     };
-    install(server, shards, copy, slots, used).await
+    install(server, shards, copy, slots, used, fences).await
 }
 
 /// Makes the closed store in `copy` the new incarnation of a data shard, with this node as its only member.
@@ -227,6 +245,7 @@ async fn install(
     copy: PathBuf,
     slots: Range<u16>,
     used: Used,
+    fences: Vec<TxnId>,
 ) -> io::Result<()> {
     let (first, system) = (slots.start, &shards.system);
     let (term, index) = (used.term + TERM_GAP, skip(used.index, DATA_INDEX_GAP));
@@ -236,7 +255,9 @@ async fn install(
     let replica = ensure_replica(shards, first, generation, index).await?;
     let (common, options) = (shards.common(), scratch_options(server));
     let checkpoint = move |target: &Path, record: Bytes| {
-        rewrite(&copy, &options, target, |it| prepare_data(it, slots, &common, generation, record))
+        rewrite(&copy, &options, target, |it| {
+            prepare_data(it, slots, &common, generation, &fences, record)
+        })
     };
     let member = replica.consensus.node();
     let members = BTreeMap::from([(member, system.consensus.own_addresses().clone())]);
