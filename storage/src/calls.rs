@@ -30,7 +30,8 @@ pub struct Calls {
 
 impl Calls {
     /// Takes note of a call of the command with a number.
-    pub(crate) fn note(&mut self, command: usize, db: u32, request: &[Bytes]) {
+    #[doc(hidden)]
+    pub fn note(&mut self, command: usize, db: u32, request: &[Bytes]) {
         match self.counts.iter_mut().find(|(known, _)| *known == command) {
             Some((_, count)) => *count += 1,
             None => self.counts.push((command, 1)),
@@ -44,7 +45,9 @@ impl Calls {
         }
     }
 
-    pub(crate) fn note_reads<'k>(
+    /// Records the keys that a tracking client has read, and charges for them.
+    #[doc(hidden)]
+    pub fn note_reads<'k>(
         &mut self,
         author: u64,
         keys: impl Iterator<Item = &'k Bytes>,

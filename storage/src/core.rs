@@ -35,6 +35,7 @@ use crate::filter::Filter;
 use crate::foreign::noted_slots;
 use crate::layout::{BACKLOG_TAG, STAGED_TAG, UNCOLLECTED_KEY};
 use crate::lineage::Lineage;
+use crate::mirror::{Mirror, is_mirrored};
 use crate::options::{Open, Options, Shared};
 use crate::overlay::Overlay;
 use crate::pace::Pace;
@@ -73,6 +74,7 @@ pub(crate) struct Published {
     pub filter: Filter,
     /// The expiry index has no row before this key, so sweeps need not pass the deletions there.
     pub expiry_floor: Option<Row>,
+    pub mirror: Mirror,
 }
 
 impl Published {
@@ -174,6 +176,7 @@ impl Core {
         }
         let (filter_budget, root) = (shared.budget().filter, &published.root);
         published.filter = Filter::new(filter_budget, root, root.keys() == 0);
+        published.mirror = Mirror::load(&*rocks.readable()?)?;
         rocks.drop_dead_spaces(&[])?;
         Ok(Self {
             id: shared.next_store(),
@@ -272,6 +275,7 @@ impl Core {
         match column {
             // All that is written passes through the backlog, and would push out what is read.
             Column::System if matches!(row.key()[0], BACKLOG_TAG | STAGED_TAG) => {}
+            Column::System if is_mirrored(row.key()) => {}
             Column::Meta if self.options.is_loading => self.cache.remove(owner, row_hash, row),
             _ => self.cache.put(owner, row_hash, row),
         }

@@ -11,6 +11,7 @@ use crate::core::Core;
 use crate::error::Result;
 use crate::header::{Header, Kind};
 use crate::layout::{EXPIRY_TAG, RowKey, end_of, key_in, parse_expiry, space_in};
+use crate::locks::KeyScope;
 use crate::row::{Column, Row};
 use crate::share::is_foreign;
 use crate::txn::Txn;
@@ -33,6 +34,25 @@ impl Txn<'_> {
     /// many it were, with what was left of dead spaces and other shards: `limit` means that there may be more. The keys
     /// are in [`crate::Touched::expired`].
     pub fn sweep(&mut self, limit: usize) -> Result<usize> {
+        // The index has no locked key.
+        self.with_key_scope(KeyScope::All, |txn| txn.remove_due(limit))
+    }
+
+    /// Removes a key if it has expired, or else its expired fields. Returns whether anything was removed.
+    #[doc(hidden)]
+    pub fn remove_expired(&mut self, key: &[u8]) -> Result<bool> {
+        if self.state.root.space(self.db()).is_none() {
+            return Ok(false);
+        }
+        let changes = self.touched().changes().len();
+        let fields = self.find(self.db(), key)?.entry().and_then(|entry| entry.header.fields);
+        if fields.is_some_and(|fields| fields.have_passed(self.now())) {
+            return Ok(self.hash(key)?.remove_expired(u64::MAX)? > 0);
+        }
+        Ok(self.touched().changes().len() > changes)
+    }
+
+    fn remove_due(&mut self, limit: usize) -> Result<usize> {
         let (db, mut left) = (self.db(), limit);
         let due = self.due(limit)?;
         self.view().expect_keys(due.iter().filter_map(|row| {
@@ -96,13 +116,17 @@ impl Txn<'_> {
         }
         if let Some(after) = after {
             self.state.expirable += u64::from(before.is_none());
-            let row = Row::of(RowKey::expiry(after, meta).bytes(), b"");
-            // A hash can be renamed or copied while it has expired fields.
-            if after <= self.now() && row.key() < self.expiry_floor() {
-                self.state.swept_to = Some(row.clone());
-            }
-            self.put_row(Column::System, row);
+            self.add_to_expiry_index(&RowKey::expiry(after, meta));
         }
+    }
+
+    pub(crate) fn add_to_expiry_index(&mut self, key: &RowKey) {
+        let row = Row::of(key.bytes(), b"");
+        // Sweeps may have passed its time: the key was locked, or it is a renamed hash with expired fields.
+        if row.key() < self.expiry_floor() {
+            self.state.swept_to = Some(row.clone());
+        }
+        self.put_row(Column::System, row);
     }
 
     fn expiry_floor(&self) -> &[u8] {

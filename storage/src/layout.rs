@@ -133,6 +133,11 @@ impl RowKey {
         Self::from_parts([&[KEYSPACE_TAG], name])
     }
 
+    /// The lock of a key.
+    pub fn lock(db: u32, key: &[u8]) -> Self {
+        Self::from_parts([&[KEYSPACE_TAG], b"txn/lock/", &db.to_be_bytes(), key])
+    }
+
     /// The bytes.
     pub fn bytes(&self) -> &[u8] {
         if self.long.is_empty() { &self.short[..usize::from(self.len)] } else { &self.long }

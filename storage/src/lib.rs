@@ -56,6 +56,8 @@ mod layout;
 mod limits;
 mod lineage;
 mod load;
+mod locks;
+mod mirror;
 mod options;
 mod ordered;
 mod overlay;
@@ -64,6 +66,7 @@ mod prefetch;
 mod probes;
 mod publish;
 mod read_state;
+mod replay;
 mod retained;
 mod rocks;
 mod room;
@@ -84,6 +87,7 @@ mod stored_keys;
 mod strings;
 mod suspend;
 mod table;
+mod temporary;
 mod touched;
 mod txn;
 mod usage;
@@ -135,6 +139,14 @@ pub use view::{Lookups, Misses, View};
 #[doc(hidden)]
 pub mod json {
     pub use crate::collections::document::{Branch, BranchMut, Child, Node, Shape, is_large};
+}
+
+/// Support for cross-shard transactions.
+#[doc(hidden)]
+pub mod transactions {
+    pub use crate::locks::{Holder, KeyScope};
+    pub use crate::mirror::{INTENTS, RECORDS, ROWS};
+    pub use crate::replay::Conditions;
 }
 
 /// Milliseconds since 1970, or a span of them.

@@ -90,7 +90,7 @@ impl View<'_> {
         };
         let Some(start) = start else { return Ok(()) };
         self.cycle(space, &start, |row_key, header| {
-            if self.is_live(header) {
+            if self.is_live(key_in(row_key), header) {
                 f(key_in(row_key), header);
                 count -= 1;
             }
@@ -115,7 +115,7 @@ impl View<'_> {
                 continue;
             }
             for (row_key, header) in branch.rows.iter().rev().filter(|row| is_wanted(&row.0)) {
-                if self.is_live(header) && f(key_in(row_key), header).is_break() {
+                if self.is_live(key_in(row_key), header) && f(key_in(row_key), header).is_break() {
                     return Ok(());
                 }
             }
@@ -252,7 +252,7 @@ impl View<'_> {
         self.for_each_row(space, RowKey::slot(slot, space).bytes(), |row_key, header| {
             if skip > 0 {
                 skip -= 1;
-            } else if self.is_live(header) {
+            } else if self.is_live(key_in(row_key), header) {
                 keys.push(Bytes::copy_from_slice(key_in(row_key)));
             }
             if keys.len() < CANDIDATES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }

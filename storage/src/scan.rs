@@ -70,7 +70,7 @@ impl View<'_> {
             if row_key == start && cursor_at(row_key) == cursor {
                 return ControlFlow::Continue(());
             }
-            if self.is_live(header) {
+            if self.is_live(key_in(row_key), header) {
                 f(key_in(row_key), header);
             }
             left = left.saturating_sub(1);
@@ -99,7 +99,11 @@ impl View<'_> {
         let Some(space) = self.space() else { return Ok(()) };
         let start = RowKey::slot(slots.start, space);
         self.for_each_row_before(slots.end, space, start.bytes(), |row_key, header| {
-            if self.is_live(header) { f(key_in(row_key), header).into() } else { Walk::Next }
+            if self.is_live(key_in(row_key), header) {
+                f(key_in(row_key), header).into()
+            } else {
+                Walk::Next
+            }
         })
     }
 

@@ -15,7 +15,8 @@ use crate::Millis;
 use crate::collect::wait_while;
 use crate::core::{Core, Published};
 use crate::error::Result;
-use crate::layout::ROOT_KEY;
+use crate::layout::{ROOT_KEY, RowKey};
+use crate::locks::LOCK_COUNT;
 use crate::rocks::{Rocks, Snapshot as RocksSnapshot};
 use crate::root::Root;
 use crate::row::{Column, Row};
@@ -69,9 +70,11 @@ impl<'s> Snapshot<'s> {
         let (rocks, epoch) = core.vacancies.observe(open)?;
         let value = rocks.get(Column::System, ROOT_KEY)?;
         let (root, applied) = value.map_or(Ok(Default::default()), |value| Root::decode(&value))?;
+        let has_locks = rocks.get(Column::System, RowKey::keyspace(LOCK_COUNT).bytes())?.is_some();
         let spaces: Arc<[u32]> = root.spaces.iter().map(|(_, space)| space.id).collect();
         held.push(Arc::clone(&spaces));
-        let published = Published { root, applied, ..Published::default() };
+        let mut published = Published { root, applied, ..Published::default() };
+        published.mirror.has_locks = has_locks;
         Ok(Self { core, rocks, epoch, published, spaces })
     }
 

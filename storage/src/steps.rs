@@ -117,6 +117,7 @@ pub struct Steps {
     spares_files: Cell<bool>,
     left: RefCell<Option<RowInFile>>,
     met_foreign: Cell<bool>,
+    met_lock: Cell<bool>,
     row_price: Cell<u64>,
     lookups: Cell<u64>,
     /// The rows that the request has paid for.
@@ -155,6 +156,7 @@ impl Default for Steps {
             spares_files: Cell::default(),
             left: RefCell::default(),
             met_foreign: Cell::default(),
+            met_lock: Cell::default(),
             row_price: Cell::default(),
             lookups: Cell::default(),
             paid: RefCell::default(),
@@ -322,8 +324,27 @@ impl Steps {
         self.met_foreign.take()
     }
 
-    pub(crate) fn note_foreign(&self) {
+    /// Sets [`Steps::met_foreign`].
+    #[doc(hidden)]
+    pub fn note_foreign(&self) {
         self.met_foreign.set(true);
+    }
+
+    /// Whether a locked key was looked up since the last call. The result of the work must then be discarded.
+    #[doc(hidden)]
+    pub fn met_lock(&self) -> bool {
+        self.met_lock.take()
+    }
+
+    pub(crate) fn note_lock(&self) {
+        self.met_lock.set(true);
+    }
+
+    /// Whether [`Steps::met_foreign`] or [`Steps::met_lock`] is set. This clears neither.
+    #[doc(hidden)]
+    #[inline]
+    pub fn is_refused(&self) -> bool {
+        self.met_foreign.get() || self.met_lock.get()
     }
 
     /// What is left of the budget.

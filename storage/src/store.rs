@@ -95,7 +95,7 @@ impl Store {
         self.core.check()?;
         // So that slow reads are forgotten where nothing is read any more.
         self.core.read_time.note(Duration::ZERO);
-        let Txn { mut overlay, state, published, reads, .. } = txn;
+        let Txn { mut overlay, state, published, reads, locks, .. } = txn;
         if let Some(cursors) = reads.into_inner().and_then(|it| it.cursors.into_inner()) {
             let row = cursors.row();
             overlay.put(Column::System, hash(row.key()), row);
@@ -107,12 +107,16 @@ impl Store {
         Counters::add(&self.core.counters.expired_fields, state.touched.removed.expired_fields);
         Counters::add(&self.core.counters.evicted_scripts, state.touched.removed.evicted_scripts);
         Counters::add(&self.core.dead_values.pending, state.touched.buried);
+        let mirrored = locks.has_changes.then(|| crate::mirror::changes_in(&overlay));
         let mut table = self.core.prepare_large_commit(overlay.changes());
         let dirty_bytes = {
             let mut published = self.core.published.write();
             match &mut table {
                 Some(table) => std::mem::swap(&mut published.active, table),
                 None => overlay.publish(&mut published),
+            }
+            if let Some(rows) = mirrored {
+                published.mirror.update(rows);
             }
             self.core.lineage.serve(state.root.slots());
             published.root = state.root;

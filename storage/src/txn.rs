@@ -6,7 +6,7 @@
 //! Invariants
 //! * What it leaves behind depends on the state before and on its calls, on nothing else.
 //! * Counters and the expiry index change in step with headers, in [`Txn::put`] and
-//!   [`Txn::remove`] and nowhere else.
+//!   [`Txn::remove`] and nowhere else. A [locked](crate::locks) key is not in the index.
 //! * A key that has expired is removed before anything is written under it.
 
 use std::any::Any;
@@ -24,6 +24,8 @@ use crate::error::{Error, Result};
 use crate::header::{Entry, Header};
 use crate::layout::{Home, RowKey, key_in};
 use crate::limits::{Limit, Limits};
+use crate::locks::LockState;
+use crate::mirror;
 use crate::overlay::Overlay;
 use crate::read_state::LazyReadState;
 use crate::root::{Root, Space};
@@ -48,15 +50,18 @@ pub struct Txn<'s> {
     pub(crate) overlay: MutexGuard<'s, Overlay>,
     pub(crate) state: State,
     pub(crate) reads: LazyReadState,
+    pub(crate) locks: LockState,
+    /// See [`Txn::is_temporary`].
+    pub(crate) temporary: Vec<Bytes>,
     db: u32,
     /// Those of the entry that is being applied.
     pub restrictions: Restrictions,
     log_index: u64,
     /// The time of the entry.
-    entry_time: Millis,
+    pub(crate) entry_time: Millis,
     holds_time: bool,
     seed: [u64; 2],
-    rng: Option<TxnRng>,
+    pub(crate) rng: Option<TxnRng>,
     steps: Steps,
     pub(crate) caller: Option<Arc<dyn Any + Send + Sync>>,
     /// Room in which rows are put together.
@@ -127,6 +132,8 @@ impl<'s> Txn<'s> {
         let steps = Steps::at_level(root.level);
         Self {
             core,
+            locks: LockState::new(published.mirror.has_locks),
+            temporary: Vec::new(),
             published,
             overlay,
             state: State { root, ..State::default() },
@@ -383,12 +390,14 @@ impl<'s> Txn<'s> {
 
     /// Writes a row of the keyspace's own.
     pub fn put_system(&mut self, name: &[u8], value: &[u8]) {
+        self.locks.has_changes |= name.starts_with(mirror::ROWS);
         self.charge_row(hash(name), name.len() + value.len());
         self.put_row(Column::System, Row::of(RowKey::keyspace(name).bytes(), value));
     }
 
     /// Removes a row of the keyspace's own.
     pub fn delete_system(&mut self, name: &[u8]) {
+        self.locks.has_changes |= name.starts_with(mirror::ROWS);
         self.put_row(Column::System, Row::absent(RowKey::keyspace(name).bytes()));
     }
 
@@ -401,6 +410,9 @@ impl<'s> Txn<'s> {
             self.steps.note_foreign();
             // The one error that no script can catch.
             return Err(Error::TooMuch);
+        }
+        if self.locks.needs_checks {
+            self.require_key(db, key)?;
         }
         let hash = hash(meta.bytes());
         self.core.usage.prefetch(hash);

@@ -4,7 +4,7 @@
 //! short-lived; a view of a transaction sees what the transaction has changed so far.
 //!
 //! Invariants
-//! * A key whose deadline is not after log time does not exist, whoever asks.
+//! * A key whose deadline is not after log time does not exist, unless it is [locked](crate::locks).
 //! * A key whose deadline is not after the reader's clock, but after log time, still exists here,
 //!   and the view says so ([`View::needs_time`]): the reader pushes log time and asks again. Both hold for
 //!   fields of hashes, too.
@@ -46,7 +46,7 @@ const SPREAD: u64 = 0x9e37_79b9_7f4a_7c15;
 /// must not ask the store for another one, nor commit or drain.
 pub struct View<'a> {
     pub(crate) core: &'a Core,
-    source: Source<'a>,
+    pub(crate) source: Source<'a>,
     /// Kept open for the rows that are gone through.
     rocks: OnceCell<Arc<Rocks>>,
     reads: LazyReadState,
@@ -58,6 +58,7 @@ pub struct View<'a> {
     clock: Millis,
     needs_time: Cell<bool>,
     counts_uses: Cell<bool>,
+    pub(crate) checks_locks: Cell<bool>,
     lookups: Cell<Lookups>,
     /// Boxed, since views are made often and few have any.
     calls: RefCell<Option<Box<Calls>>>,
@@ -96,7 +97,7 @@ impl Misses {
     }
 }
 
-enum Source<'a> {
+pub(crate) enum Source<'a> {
     Published(RwLockReadGuard<'a, Published>),
     Snapshot(&'a Snapshot<'a>),
     Txn(&'a Txn<'a>),
@@ -122,6 +123,7 @@ impl<'a> View<'a> {
         let mut view = Self {
             core,
             counts_uses: Cell::new(matches!(source, Source::Txn(_))),
+            checks_locks: Cell::new(matches!(source, Source::Txn(txn) if txn.locks.needs_checks)),
             source,
             rocks: OnceCell::new(),
             reads: OnceCell::new(),
@@ -323,8 +325,7 @@ impl<'a> View<'a> {
 
     /// A row the keyspace keeps for itself.
     pub fn system(&self, name: &[u8]) -> Result<Option<Bytes>> {
-        let key = RowKey::keyspace(name);
-        Ok(self.row(Column::System, key.bytes())?.map(|row| row.value_from(0)))
+        Ok(self.system_row(&RowKey::keyspace(name))?.map(|row| row.value_from(0)))
     }
 
     /// The keyspace's own rows whose names start with `prefix`, in order of their names.
@@ -334,6 +335,10 @@ impl<'a> View<'a> {
         mut f: impl FnMut(&[u8], &[u8]) -> ControlFlow<()>,
     ) -> Result<()> {
         let from = RowKey::keyspace(prefix);
+        if self.uses_mirror(from.bytes()) {
+            self.for_each_mirrored(from.bytes(), f);
+            return Ok(());
+        }
         let until = end_of(from.bytes());
         let mut rows = self.ordered(Column::System, from.bytes(), until.as_deref())?;
         while let Some((key, value)) = rows.row() {
@@ -376,6 +381,9 @@ impl<'a> View<'a> {
             self.steps().note_foreign();
             return Ok(None);
         }
+        if self.checks_locks.get() {
+            self.note_if_locked(key)?;
+        }
         if self.space().is_none() {
             return Ok(None);
         }
@@ -389,16 +397,16 @@ impl<'a> View<'a> {
             self.core.usage.note(hash, self.clock());
         }
         let entry = Entry::decode(row.value())?;
-        Ok(self.is_live(&entry.header).then_some((row, entry)))
+        Ok(self.is_live(key, &entry.header).then_some((row, entry)))
     }
 
     /// Whether a key exists by log time; takes note if that, or what it holds, is only just so.
-    pub(crate) fn is_live(&self, header: &Header) -> bool {
+    pub(crate) fn is_live(&self, key: &[u8], header: &Header) -> bool {
         let is_live = !header.has_expired(self.now());
         if is_live {
             header.deadlines().for_each(|deadline| self.note_deadline(deadline));
         }
-        is_live
+        is_live || self.is_expiry_suspended(key)
     }
 
     /// Takes note of a deadline that has passed by the reader's clock, but not by log time.

@@ -38,8 +38,10 @@ impl View<'_> {
     /// # Errors
     /// [`crate::Error::WrongType`] if the key holds something else.
     pub fn hash(&self, key: &[u8]) -> Result<Hash<'_>> {
-        let hash = Hash::new(self, self.collection(key, Kind::Hash)?)?;
-        if hash.expired > 0 {
+        let mut hash = Hash::new(self, self.collection(key, Kind::Hash)?)?;
+        if hash.expired > 0 && self.is_expiry_suspended(key) {
+            hash.expired = 0;
+        } else if hash.expired > 0 {
             // The header tells of those alone, not which one is next.
             hash.next_deadline()?.into_iter().for_each(|deadline| self.note_deadline(deadline));
         }
