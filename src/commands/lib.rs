@@ -20,7 +20,7 @@ use bytes::Bytes;
 // The trait alone: the generator is the transaction's.
 use rand::Rng as _;
 use resp::{Reply, ReplyError, ReplyWriter};
-use storage::{Txn, View};
+use storage::{Steps, Txn, View};
 
 pub mod acl;
 mod args;
@@ -64,6 +64,8 @@ mod server;
 mod sets;
 mod sketches;
 mod sorted_sets;
+#[doc(hidden)]
+pub mod spanning;
 mod streams;
 mod strings;
 mod t_digest;
@@ -177,6 +179,31 @@ pub fn attempt(
     done
 }
 
+/// Removes what has expired of one key, with the events and effects of a sweep. It selects `db`.
+#[doc(hidden)]
+pub fn remove_expired(txn: &mut Txn<'_>, db: u32, key: &[u8]) -> Result<()> {
+    txn.select(db);
+    txn.begin_event("hexpired");
+    if txn.remove_expired(key)? && txn.records_effects() {
+        let request = ["TALUS.SWEEP", "1"].map(Bytes::from);
+        let sweep = table::resolve_at(txn.level(), &request)?;
+        effects::record(txn, &Args::new(sweep, &request), &Reply::OK)?;
+    }
+    Ok(())
+}
+
+/// Fails if a key of another shard or a locked key was looked up since the last call.
+#[doc(hidden)]
+#[inline]
+pub fn check_lookups(steps: &Steps, level: u32) -> Result<(), ReplyError> {
+    match (steps.met_foreign(), steps.met_lock()) {
+        (false, false) => Ok(()),
+        (false, true) => Err(ReplyError::Locked),
+        (true, _) if level >= COMPATIBILITY_LEVEL => Err(ReplyError::SpansShards),
+        (true, _) => Err(ReplyError::CrossSlot),
+    }
+}
+
 /// Answers one request that changes nothing, outside of the log. `seed` is the caller's chance.
 pub fn read(view: &View<'_>, request: &[Bytes], seed: u64) -> Result<Reply> {
     resolve(request)?.answer(view, request, seed)
@@ -212,7 +239,8 @@ impl Command {
     pub fn answer(&'static self, view: &View<'_>, request: &[Bytes], seed: u64) -> Result<Reply> {
         let read = || read_args(view, &mut Args::new(self, request), seed);
         let reply = if self.needs_read_budget() { within_read_budget(view, read) } else { read() };
-        if view.steps().met_foreign() { Err(ReplyError::CrossSlot.into()) } else { reply }
+        check_lookups(view.steps(), view.level())?;
+        reply
     }
 
     /// As [`Command::answer`], but piece by piece if the answer may be long.

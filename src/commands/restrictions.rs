@@ -35,7 +35,8 @@ pub(super) fn admit(restrictions: Restrictions, command: &Command) -> Result<(),
 }
 
 /// The same of anything that writes.
-pub(super) fn admit_write(restrictions: Restrictions, may_grow: bool) -> Result<(), ReplyError> {
+#[doc(hidden)]
+pub fn admit_write(restrictions: Restrictions, may_grow: bool) -> Result<(), ReplyError> {
     if restrictions.is_following {
         Err(ReplyError::ReadOnly)
     } else if restrictions.is_full && may_grow {

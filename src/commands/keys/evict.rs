@@ -1,6 +1,6 @@
 //! TALUS.EVICT: the leader's request to delete keys that it has chosen, where there are too many.
 //!
-//! A key that was changed since it was chosen stays: it is in use, and may have lost its deadline.
+//! A key that was changed since it was chosen stays: it is in use, and may have lost its deadline. A locked key stays too.
 
 use bytes::Bytes;
 use resp::{Reply, ReplyError};
@@ -35,6 +35,9 @@ impl Write for Evict {
         }
         let (selected, mut evicted) = (txn.db(), 0);
         for (db, key, version) in &self.chosen {
+            if txn.view().lock_holder(*db, key)?.is_some() {
+                continue;
+            }
             txn.select(*db);
             if txn.header(key)?.is_some_and(|header| header.version == *version) {
                 evicted += i64::from(txn.delete(key)?);

@@ -17,6 +17,7 @@ impl Parse for FlushDb {
 
 impl Write for FlushDb {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
+        txn.require_all_keys()?;
         txn.flush_db(txn.db());
         Ok(Reply::OK)
     }
@@ -34,6 +35,7 @@ impl Parse for FlushAll {
 
 impl Write for FlushAll {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
+        txn.require_all_keys()?;
         txn.flush_all();
         Ok(Reply::OK)
     }
@@ -68,6 +70,7 @@ impl Write for SwapDb {
     fn apply(&self, txn: &mut Txn<'_>) -> Result<Reply> {
         let [first, second] = self.databases;
         if first != second {
+            txn.require_all_keys()?;
             txn.swap_db(first, second);
         }
         Ok(Reply::OK)

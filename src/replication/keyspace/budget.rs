@@ -12,6 +12,7 @@ use resp::ReplyError;
 use storage::{Quota, Resource, Steps};
 
 use combined::Combined;
+use talus_commands::Error;
 
 /// An entry ends after this much work, this many priced rows, or this fraction of a request's memory.
 const ENTRY_STEPS: u64 = 1_000_000_000;
@@ -60,17 +61,60 @@ impl Budget {
 
     /// Begins a request.
     pub fn begin(&self, steps: &Steps, item: &Item) {
+        let arguments = item.requests.iter().flat_map(|request| &request.args);
+        self.begin_with(steps, arguments.map(|it| it.len() as u64).sum());
+    }
+
+    /// Begins a request whose arguments have this size.
+    #[inline]
+    pub fn begin_with(&self, steps: &Steps, argument_bytes: u64) {
         match &self.rules {
             Rules::Combined(budget) => budget.begin(steps),
             Rules::Separate { quota, .. } => {
-                let arguments = item.requests.iter().flat_map(|request| &request.args);
-                let extra = ARGUMENT_COPIES * arguments.map(|it| it.len() as u64).sum::<u64>();
-                steps.grant_quota(Quota { memory: quota.memory.saturating_add(extra), ..*quota });
+                steps.grant_quota(self.quota(argument_bytes));
                 steps.set_row_price((quota.disk > 0).into());
             }
         }
         if let Some(since) = self.hurry {
             steps.allow(if since.elapsed() < MOMENT { MOMENT_STEPS } else { 0 });
+        }
+    }
+
+    /// Begins work that no limit may refuse. It can still be cut short.
+    pub fn begin_unlimited(&self, steps: &Steps) {
+        self.begin_with(steps, 0);
+        steps.grant_quota(Quota::UNLIMITED);
+    }
+
+    /// Counts such work towards the entry.
+    pub fn charge(&mut self, work: u64, memory: u64) {
+        if let Rules::Separate { used, .. } = &mut self.rules {
+            used.steps = used.steps.saturating_add(work);
+            used.memory = used.memory.saturating_add(memory);
+        }
+    }
+
+    /// The separate limits of a request whose arguments have this size.
+    #[inline]
+    pub fn quota(&self, argument_bytes: u64) -> Quota {
+        let Rules::Separate { quota, .. } = &self.rules else { return Quota::UNLIMITED };
+        Quota { memory: quota.memory.saturating_add(ARGUMENT_COPIES * argument_bytes), ..*quota }
+    }
+
+    /// Applies the limits of one request to work that was measured in several entries.
+    pub fn check_total(
+        &self,
+        work: u64,
+        memory: u64,
+        argument_bytes: u64,
+    ) -> Result<(), ReplyError> {
+        let quota = self.quota(argument_bytes);
+        if work > quota.steps {
+            Err(self.exceeded(Resource::Work))
+        } else if memory > quota.memory {
+            Err(self.exceeded(Resource::Memory))
+        } else {
+            Ok(())
         }
     }
 
@@ -106,12 +150,23 @@ impl Budget {
         }
     }
 
-    /// The error for a request that has exceeded a limit.
-    pub fn refusal(&self, steps: &Steps) -> ReplyError {
+    /// The reply to a failed request.
+    ///
+    /// # Errors
+    /// A fault, or that the work was cut short and must restart on another thread.
+    pub fn error_reply(&self, steps: &Steps, error: Error) -> storage::Result<ReplyError> {
+        match error {
+            Error::Reply(error) => Ok(error),
+            Error::TooMuch if steps.is_cut_short() => Err(storage::Error::TooMuch),
+            Error::TooMuch => Ok(self.exceeded(steps.exceeded().unwrap_or(Resource::Work))),
+            Error::Fault(fault) => Err(fault),
+        }
+    }
+
+    fn exceeded(&self, resource: Resource) -> ReplyError {
         match &self.rules {
             Rules::Combined(budget) => budget.refusal(),
             Rules::Separate { quota, .. } => {
-                let resource = steps.exceeded().unwrap_or(Resource::Work);
                 talus_commands::limits::exceeded(resource, *quota, ", and was not carried out")
             }
         }

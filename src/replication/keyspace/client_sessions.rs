@@ -30,6 +30,7 @@ use resp::{Reply, ReplyError};
 use storage::Txn;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::items::is_deferral;
 use super::{encode_replies, fault};
 
 const TOTALS: &[u8] = b"clients";
@@ -49,40 +50,59 @@ const FAIR_EVICTION_LEVEL: u32 = 3;
 /// A reply, and the log index at which it was first given.
 type Answer = (Reply, u64);
 
+/// Identifies a numbered write.
+#[derive(Clone, Copy)]
+pub(super) struct Number {
+    pub session: u64,
+    pub sequence: u64,
+    /// See [`hash`].
+    pub hash: u64,
+}
+
+impl Number {
+    pub fn of(item: &Item) -> Self {
+        Self { session: item.session, sequence: item.sequence, hash: hash(item) }
+    }
+}
+
 /// Opens the session of an item, or has `apply` carry the item out unless that was done before.
 pub(super) fn apply(
     txn: &mut Txn<'_>,
     user: u64,
-    item: &Item,
+    number: Number,
     apply: impl FnOnce(&mut Txn<'_>) -> io::Result<Reply>,
 ) -> io::Result<Answer> {
-    apply_within(LIMITS, txn, user, item, apply)
+    apply_within(LIMITS, txn, user, number, apply)
 }
 
 fn apply_within(
     limits: Totals,
     txn: &mut Txn<'_>,
     user: u64,
-    item: &Item,
+    number: Number,
     apply: impl FnOnce(&mut Txn<'_>) -> io::Result<Reply>,
 ) -> io::Result<Answer> {
-    let (id, now) = (item.session, txn.log_index());
+    let (id, now) = (number.session, txn.log_index());
     let mut session = match Session::read(txn, id)? {
-        None if item.sequence == 0 => return open(limits, txn, id, user).map(|reply| (reply, now)),
+        None if number.sequence == 0 => {
+            return open(limits, txn, id, user).map(|reply| (reply, now));
+        }
         Some(session) if session.user == user => session,
         _ => return Ok((no_session(), now)),
     };
-    let slot = item.sequence % SLOTS;
+    let slot = number.sequence % SLOTS;
     let old = txn.get_system(&answer_name(id, slot)).map_err(fault)?;
-    if let Some(answer) = old.as_ref().map(|old| repeat(old, item, now)).transpose()?.flatten()
+    if let Some(answer) = old.as_ref().map(|old| repeat(old, number, now)).transpose()?.flatten()
         && !Mutant::RetryWithoutDedup.is_on()
     {
         return Ok(answer);
     }
     let reply = apply(txn)?;
     // As with any other BUSY, the same request may be tried again.
-    if !matches!(reply, Reply::Error(ReplyError::CrowdedOut)) {
-        let row = [pack([item.sequence, hash(item), now]), kept(&reply).into()].concat();
+    let may_retry =
+        |error: &ReplyError| matches!(error, ReplyError::CrowdedOut) || is_deferral(error);
+    if !matches!(&reply, Reply::Error(error) if may_retry(error)) {
+        let row = [pack([number.sequence, number.hash, now]), kept(&reply).into()].concat();
         let growth = row.len() as i64 - old.map_or(0, |old| old.len() as i64);
         txn.put_system(&answer_name(id, slot), &row);
         session.used = now;
@@ -101,13 +121,13 @@ fn open(limits: Totals, txn: &mut Txn<'_>, id: u64, user: u64) -> io::Result<Rep
 }
 
 /// What an item hears by the row in its slot; nothing if it is new.
-fn repeat(row: &Bytes, item: &Item, now: u64) -> io::Result<Option<Answer>> {
+fn repeat(row: &Bytes, number: Number, now: u64) -> io::Result<Option<Answer>> {
     let ([sequence, request, index], answer) = unpack(row)?;
-    Ok(if sequence < item.sequence {
+    Ok(if sequence < number.sequence {
         None
-    } else if sequence > item.sequence {
+    } else if sequence > number.sequence {
         Some((no_answer(), now))
-    } else if request != hash(item) {
+    } else if request != number.hash {
         Some((refusal("ERR this CLIENT SEQ was used for another request"), now))
     } else {
         let replies = resp::decode_replies(&row.slice_ref(answer)).ok();
@@ -123,7 +143,7 @@ fn kept(reply: &Reply) -> Bytes {
 }
 
 /// Not of what is watched: that is gone with the connection of the first attempt.
-fn hash(item: &Item) -> u64 {
+pub(super) fn hash(item: &Item) -> u64 {
     let words = item.requests.iter().flat_map(|request| &request.args);
     words.fold(item.db.into(), |hash, word| xxh3_64_with_seed(word, hash))
 }
@@ -304,7 +324,9 @@ mod tests {
             self.index += 1;
             let mut txn = self.store.begin();
             txn.set_entry(self.index, 0, 0);
-            let answer = apply_within(Self::LIMITS, &mut txn, user, item, |_| Ok(reply)).unwrap();
+            let answer =
+                apply_within(Self::LIMITS, &mut txn, user, Number::of(item), |_| Ok(reply))
+                    .unwrap();
             self.store.commit(txn, Bytes::new()).unwrap();
             answer
         }

@@ -11,7 +11,7 @@ use storage::{Txn, View};
 use super::budget::Budget;
 use super::{placement, shard, users};
 use talus_commands::acl::Users;
-use talus_commands::{attempt, restrictions};
+use talus_commands::{Error, Reach, attempt, check_lookups, restrictions};
 
 /// An item `may_stray` if it is yet to be seen whether all that it names is in this shard.
 pub(super) fn apply_item(
@@ -25,24 +25,42 @@ pub(super) fn apply_item(
     let done = attempt(txn, |txn| {
         if may_stray {
             placement::check_level(txn.level(), item)?;
-            placement::check_whole(txn.slots(), item)?;
+            placement::check_whole_at(txn.level(), txn.slots(), item)?;
         }
         let done = carry_out(txn, item, users);
-        let is_cross = txn.steps().met_foreign() && !txn.steps().is_cut_short();
-        if is_cross { Err(ReplyError::CrossSlot.into()) } else { done }
+        if txn.steps().is_refused() { refuse(txn, item, done) } else { done }
     });
     let reply = match done {
         Ok(reply) => reply,
-        Err(talus_commands::Error::Reply(error)) => Reply::Error(error),
-        // It begins again where it may take its time.
-        Err(talus_commands::Error::TooMuch) if txn.steps().is_cut_short() => {
-            return Err(storage::Error::TooMuch);
-        }
-        Err(talus_commands::Error::TooMuch) => Reply::Error(budget.refusal(txn.steps())),
-        Err(talus_commands::Error::Fault(fault)) => return Err(fault),
+        Err(error) => Reply::Error(budget.error_reply(txn.steps(), error)?),
     };
     budget.end(txn.steps());
     Ok(reply)
+}
+
+/// Replaces the result of an item that has looked up a locked key or one of another shard.
+#[cold]
+fn refuse(
+    txn: &Txn<'_>,
+    item: &Item,
+    done: talus_commands::Result<Reply>,
+) -> talus_commands::Result<Reply> {
+    match check_lookups(txn.steps(), txn.level()) {
+        _ if matches!(done, Err(Error::Fault(_))) => done,
+        _ if txn.steps().is_cut_short() => Err(Error::TooMuch),
+        // A request for one particular shard cannot become a transaction.
+        Err(ReplyError::SpansShards) if placement::reach(item) == Reach::Own => {
+            Err(ReplyError::CrossSlot.into())
+        }
+        Err(refusal) => Err(refusal.into()),
+        Ok(()) => done,
+    }
+}
+
+/// Whether an error means that nothing was done, and that the node will send the item again or run it as a transaction.
+#[inline]
+pub(super) fn is_deferral(error: &ReplyError) -> bool {
+    matches!(error, ReplyError::Locked | ReplyError::SpansShards)
 }
 
 fn carry_out(
@@ -102,7 +120,9 @@ pub fn read_item(view: &mut View<'_>, item: &Item, seed: u64) -> talus_commands:
 }
 
 fn read_transaction(view: &mut View<'_>, item: &Item, seed: u64) -> talus_commands::Result<Reply> {
-    if !watches_hold(view, &item.watches)? {
+    let is_unchanged = watches_hold(view, &item.watches)?;
+    check_lookups(view.steps(), view.level())?;
+    if !is_unchanged {
         return Ok(Reply::NullArray);
     }
     view.select(item.db);
@@ -123,7 +143,7 @@ fn answer_all(
     let mut replies = Vec::with_capacity(item.requests.len());
     for request in &item.requests {
         replies.push(match answer(&request.args) {
-            Err(talus_commands::Error::Reply(error)) => Reply::Error(error),
+            Err(Error::Reply(error)) if !is_deferral(&error) => Reply::Error(error),
             reply => reply?,
         });
     }

@@ -1,6 +1,6 @@
 //! The keyspace: what the log is applied to.
 //!
-//! Entries are applied one after another, never two at once. That is why no command takes a lock.
+//! Entries are applied one after another, never two at once. Only cross-shard transactions take locks.
 //! Readers see the state between two applies, through [`storage::View`].
 //!
 //! Invariants
@@ -19,10 +19,13 @@ pub mod flushes;
 #[doc(hidden)]
 pub mod format1;
 pub mod founding;
+mod held_back;
 mod home;
 mod items;
 pub mod level;
 mod observer;
+#[doc(hidden)]
+pub mod participant;
 pub mod placement;
 #[doc(hidden)]
 pub mod recovery;
@@ -44,21 +47,25 @@ use arc_swap::ArcSwap;
 use bytes::{Bytes, BytesMut};
 use proto::log::EntryDecoder;
 use proto::log::v1::{Batch, Entry, Item, Origin};
-use raft::{Committed, NodeId, Records, StateMachine};
+use raft::{Committed, Mutant, NodeId, Records, StateMachine};
 use resp::{Protocol, Reply, ReplyError};
+use storage::transactions::KeyScope;
 use storage::{PREFETCHED_MAX, Restrictions, Store, Txn};
 
+use crate::transaction::{Message, TxnId};
 use budget::{Budget, Hurry};
+use held_back::HeldBack;
 pub use home::Home;
-use items::apply_item;
+use items::{apply_item, is_deferral};
 pub use items::{read_item, watches_hold};
 pub use observer::{Attempt, Observer};
+use participant::Participant;
 pub use sessions::last_incarnation;
 use sessions::{Admission, Sessions};
 use talus_base::identity::Roster;
 use talus_commands::acl::{Caller, Users};
 use talus_commands::effects::Recorder;
-use talus_commands::{SESSIONS_LEVEL, follow};
+use talus_commands::{COMPATIBILITY_LEVEL, SESSIONS_LEVEL, follow};
 
 /// So many changes are worth a commit of their own: their clients are answered, and ask again, while the next
 /// entries are applied.
@@ -103,6 +110,8 @@ pub struct Keyspace {
     /// Their users, as far as those are restricted.
     callers: Vec<(Origin, Arc<Caller>)>,
     flushes: Vec<flushes::ScriptFlush>,
+    /// See [`Observer::commit_differed`].
+    differed: Vec<TxnId>,
     /// As the committed state has it, so that no entry has to look.
     has_backlog: bool,
     recorder: Recorder,
@@ -145,6 +154,7 @@ impl Keyspace {
             attempts: Vec::new(),
             callers: Vec::new(),
             flushes: Vec::new(),
+            differed: Vec::new(),
             has_backlog,
             recorder: Recorder::default(),
             roster: None,
@@ -183,10 +193,14 @@ impl Keyspace {
         self.attempts.clear();
         self.callers.clear();
         self.flushes.clear();
+        self.differed.clear();
         self.recorder = Recorder::default();
         txn.record_effects(self.has_backlog);
         if self.observer.as_ref().is_some_and(|observer| observer.wants_fields()) {
             txn.record_fields();
+        }
+        if Mutant::WriteIgnoresLocks.is_on() {
+            txn.set_key_scope(KeyScope::All);
         }
         let users_version = self.users.version;
         for entry in entries.iter().take_while(|entry| split::slot_in(entry).is_none()) {
@@ -214,6 +228,7 @@ impl Keyspace {
             }
             self.callers.drain(..).for_each(|(origin, caller)| observer.called(origin, &caller));
             self.flushes.iter().for_each(|flush| observer.script_flushed(flush));
+            self.differed.iter().for_each(|id| observer.commit_differed(*id));
             observer.applied(&store, touched, std::mem::take(&mut self.attempts));
         }
         Ok(Some(outcomes))
@@ -294,8 +309,9 @@ impl Keyspace {
     ) -> io::Result<Vec<Reply>> {
         let mut replies = Vec::with_capacity(batch.items.len());
         let (mut user, is_split) = (None, txn.is_split());
+        let mut held_back: Option<HeldBack> = None;
         for (number, item) in batch.items.iter().enumerate() {
-            if budget.is_used_up() {
+            if budget.is_used_up() && held_back.is_none() {
                 break;
             }
             if number % PREFETCHED_MAX == 0 {
@@ -310,6 +326,17 @@ impl Keyspace {
                     continue;
                 }
             };
+            if held_back.as_mut().is_some_and(|it| it.refuses(item, budget.is_used_up())) {
+                replies.push(Reply::Error(ReplyError::Locked));
+                continue;
+            }
+            if Message::is_in(item) && txn.level() >= COMPATIBILITY_LEVEL {
+                let (recorder, differed) = (&mut self.recorder, &mut self.differed);
+                let mut shard = Participant { users: &self.users, budget, recorder, differed };
+                replies.push(shard.apply(txn, item)?);
+                user = None;
+                continue;
+            }
             let may_stray = is_split && !placement::is_plainly_in(txn.slots(), item);
             if may_stray
                 && let Err(beyond) = placement::check_address(txn.slots().end, item)
@@ -328,28 +355,48 @@ impl Keyspace {
                 txn.set_caller(caller);
             }
             txn.item(before + number as u64);
-            txn.set_author(item.author);
-            let first_change = txn.touched().changes().len();
-            let mark = flushes::Mark::of(txn.touched());
-            let (reply, index) = self.apply_once(txn, item, may_stray, budget)?;
-            if let Some(flush) = mark.since(txn.touched(), batch, item, &self.users) {
-                self.flushes.push(flush);
+            let reply = self.apply_admitted(txn, batch, item, may_stray, budget)?;
+            if matches!(&reply, Reply::Error(error) if is_deferral(error)) {
+                held_back.get_or_insert_default().add(item);
             }
-            if item.requests.iter().any(|request| follow::is_step(&request.args)) {
-                self.heed_migration(txn)?;
-            }
-            if txn.records_effects() {
-                self.recorder.end_item(txn);
-            }
-            if let Some(origin) = batch.origin.filter(|_| item.waiter != 0) {
-                let changes = first_change..txn.touched().changes().len();
-                self.attempts.push(Attempt::new(origin, item, &reply, changes));
-            }
-            let reply = if item.is_part { self.end_part(txn, item, reply)? } else { reply };
-            let tells_index = item.wants_index && txn.level() >= SESSIONS_LEVEL;
-            replies.push(if tells_index { reply.with_index(index) } else { reply });
+            replies.push(reply);
         }
         Ok(replies)
+    }
+
+    /// Applies an item whose shard and user are current, and notes what the observer and the backlog need.
+    #[inline]
+    fn apply_admitted(
+        &mut self,
+        txn: &mut Txn<'_>,
+        batch: &Batch,
+        item: &Item,
+        may_stray: bool,
+        budget: &mut Budget,
+    ) -> io::Result<Reply> {
+        txn.set_author(item.author);
+        let first_change = txn.touched().changes().len();
+        let mark = flushes::Mark::of(txn.touched());
+        let (reply, index) = self.apply_once(txn, item, may_stray, budget)?;
+        if matches!(&reply, Reply::Error(error) if is_deferral(error)) {
+            return Ok(reply);
+        }
+        if let Some(flush) = mark.since(txn.touched(), batch, item, &self.users) {
+            self.flushes.push(flush);
+        }
+        if item.requests.iter().any(|request| follow::is_step(&request.args)) {
+            self.heed_migration(txn)?;
+        }
+        if txn.records_effects() {
+            self.recorder.end_item(txn);
+        }
+        if let Some(origin) = batch.origin.filter(|_| item.waiter != 0) {
+            let changes = first_change..txn.touched().changes().len();
+            self.attempts.push(Attempt::new(origin, item, &reply, changes));
+        }
+        let reply = if item.is_part { self.end_part(txn, item, reply)? } else { reply };
+        let tells_index = item.wants_index && txn.level() >= SESSIONS_LEVEL;
+        Ok(if tells_index { reply.with_index(index) } else { reply })
     }
 
     /// A part may have brought other users.
@@ -385,7 +432,7 @@ impl Keyspace {
         let apply = |txn: &mut Txn<'_>| {
             apply_item(txn, item, may_stray, &mut self.users, budget).map_err(fault)
         };
-        client_sessions::apply(txn, user, item, apply)
+        client_sessions::apply(txn, user, client_sessions::Number::of(item), apply)
     }
 }
 

@@ -9,6 +9,7 @@ use resp::Reply;
 use storage::{Store, Touched};
 
 use super::flushes::ScriptFlush;
+use crate::transaction::TxnId;
 use talus_commands::Wait;
 use talus_commands::acl::{Caller, Users};
 
@@ -27,6 +28,10 @@ pub trait Observer: Send + Sync {
     /// A script called a command that flushes or swaps databases.
     #[doc(hidden)]
     fn script_flushed(&self, _flush: &ScriptFlush) {}
+
+    /// The steps of a cross-shard transaction did not reproduce their prepared replies, which is a bug.
+    #[doc(hidden)]
+    fn commit_differed(&self, _id: TxnId) {}
 
     /// Whether changes should name the hash fields that they affect.
     #[doc(hidden)]

@@ -15,7 +15,7 @@ use resp::{Reply, ReplyError};
 use storage::{View, slot_of};
 
 use super::{shard, users};
-use talus_commands::{Command, Merge, Reach, needs_one_shard};
+use talus_commands::{COMPATIBILITY_LEVEL, Command, Merge, Reach, SHARDS_LEVEL, needs_one_shard};
 
 /// What an item concerns.
 pub fn reach(item: &Item) -> Reach {
@@ -42,7 +42,8 @@ pub fn one_slot_of(command: &Command, request: &[Bytes]) -> Option<u16> {
 }
 
 /// The [sole slot](Command::sole_slot) of an item that is a request and nothing else.
-fn sole_slot(item: &Item) -> Option<u16> {
+#[doc(hidden)]
+pub fn sole_slot(item: &Item) -> Option<u16> {
     let ([request], [], 0) = (&item.requests[..], &item.watches[..], item.session) else {
         return None;
     };
@@ -59,7 +60,9 @@ fn first_if_enough(reach: Reach, mut slots: impl Iterator<Item = u16>) -> Option
     }
 }
 
-fn slots(item: &Item) -> impl Iterator<Item = u16> {
+/// The slots that an item names, followed by those that it watches.
+#[doc(hidden)]
+pub fn slots(item: &Item) -> impl Iterator<Item = u16> {
     let named = commands_of(item).flat_map(|(command, request)| command.slots_of(request));
     named.chain(item.watches.iter().map(|watch| slot_of(&watch.key)))
 }
@@ -105,15 +108,33 @@ pub(super) fn check_level(level: u32, item: &Item) -> Result<(), ReplyError> {
 /// # Errors
 /// What its client is told.
 pub fn check_whole(own: Range<u16>, item: &Item) -> Result<(), ReplyError> {
+    check_whole_at(SHARDS_LEVEL, own, item)
+}
+
+/// The same by the rules of a feature level. From level 5, an item that a cross-shard transaction can serve gets
+/// [`ReplyError::SpansShards`].
+pub(super) fn check_whole_at(level: u32, own: Range<u16>, item: &Item) -> Result<(), ReplyError> {
+    let may_span = level >= COMPATIBILITY_LEVEL;
     let is_too_wide = |command: &&Command| match item.transaction {
-        true => !command.stays_with_keys(),
+        true => !(command.stays_with_keys() || (may_span && lists_keys(command))),
         false => command.reach() == Reach::Unsplit,
     };
     if let Some(command) = commands_of(item).map(|(command, _)| command).find(is_too_wide) {
         let place = if item.transaction { " in a transaction" } else { "" };
         return Err(needs_one_shard(&format!("'{}'{place}", command.name)));
     }
-    if slots(item).all(|slot| own.contains(&slot)) { Ok(()) } else { Err(ReplyError::CrossSlot) }
+    let is_own = |slot: u16| own.contains(&slot);
+    let stays_here = |(command, request): (&'static Command, &[Bytes])| {
+        !(item.transaction && lists_keys(command)) && command.slots_of(request).all(is_own)
+    };
+    if commands_of(item).all(stays_here) && item.watches.iter().all(|it| is_own(slot_of(&it.key))) {
+        return Ok(());
+    }
+    Err(if may_span { ReplyError::SpansShards } else { ReplyError::CrossSlot })
+}
+
+fn lists_keys(command: &Command) -> bool {
+    matches!(command.name, "keys" | "scan" | "dbsize" | "randomkey")
 }
 
 /// Both checks, for what is in no log.
@@ -124,7 +145,8 @@ pub fn check(view: &View<'_>, item: &Item) -> Result<(), ReplyError> {
     if !view.is_split() || is_plainly_in(view.slots(), item) {
         return Ok(());
     }
-    check_address(view.slots().end, item).and_then(|()| check_whole(view.slots(), item))
+    check_address(view.slots().end, item)?;
+    check_whole_at(view.level(), view.slots(), item)
 }
 
 /// The reply to a part tells where the next shard begins.

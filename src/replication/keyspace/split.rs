@@ -21,6 +21,7 @@ use raft::{Committed, Mutant, ShardId, sync_dir};
 use storage::{Store, View};
 
 use super::{Home, Keyspace, broken, client_sessions, fault, sessions, shard, unless_full};
+use crate::transaction::rows;
 use talus_base::identity::Birth;
 use talus_commands::{COMPATIBILITY_LEVEL, SHARDS_LEVEL};
 
@@ -100,6 +101,9 @@ impl Keyspace {
     }
 
     fn can_split(&self, store: &Store, at: u16) -> storage::Result<bool> {
+        if rows::intent_count(&store.view(0, 0))? > 0 && !Mutant::SplitUnderLocks.is_on() {
+            return Ok(false);
+        }
         let slots = store.slots();
         let is_within = if store.is_split() { slots.start < at && at < slots.end } else { at == 0 };
         let needs_one_log =
@@ -136,6 +140,8 @@ fn fill(parent: &Store, home: &Home, slots: Range<u16>, record: &Bytes) -> io::R
     // A node counts its batches from 1 in each shard.
     sessions::forget_all(&mut txn)?;
     super::uploads::discard_all(&mut txn)?;
+    // The parent remains the primary of its transactions. Pauses apply to both shards.
+    sessions::delete_rows(&mut txn, rows::RECORDS)?;
     if txn.view().has_backlog().map_err(fault)? {
         child.restart_backlog(&mut txn, raft::applied_index(record)?).map_err(unless_full)?;
     }

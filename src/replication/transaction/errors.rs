@@ -24,6 +24,13 @@ pub fn lock_timeout() -> ReplyError {
     ReplyError::Busy(text.into())
 }
 
+/// The primary's steps gave other replies at the decision than when they were prepared.
+pub fn not_reproduced() -> ReplyError {
+    let text = "ERR the cross-shard request did not reproduce its prepared result, and nothing was \
+                written; please report this bug";
+    ReplyError::Raw(text.into())
+}
+
 /// The outcome of `Prepare` is unknown. The error is definite, because `Decide` is never sent.
 pub fn no_vote() -> ReplyError {
     ReplyError::ClusterDown("a shard of the transaction did not answer; nothing was written".into())

@@ -5,17 +5,18 @@
 //! | `txn/intent/`, ID | [`Intent`] |
 //! | `txn/record/`, ID | [`Record`] |
 //! | `txn/gate` | [`Gate`] |
+//! | `txn/load` | [`Load`] |
 
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use storage::{Fault, Result, View};
+pub use storage::transactions::{INTENTS, RECORDS};
+use storage::{Fault, Result, Txn, View};
 
 use super::{Key, Step, TxnId};
 
-pub const INTENTS: &[u8] = b"txn/intent/";
-pub const RECORDS: &[u8] = b"txn/record/";
 pub const GATE: &[u8] = b"txn/gate";
+pub const LOAD: &[u8] = b"txn/load";
 
 /// A shard's prepared part of a transaction. It exists exactly as long as the locks.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -56,6 +57,15 @@ pub struct Intent {
     /// Whether any step changes data.
     #[prost(bool, tag = "14")]
     pub changes: bool,
+}
+
+/// The work and memory of all intents of a shard.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub struct Load {
+    #[prost(uint64, tag = "1")]
+    pub work: u64,
+    #[prost(uint64, tag = "2")]
+    pub memory: u64,
 }
 
 /// The primary's proof that a transaction has committed.
@@ -142,6 +152,27 @@ pub fn record(view: &View<'_>, id: TxnId) -> Result<Option<Record>> {
 
 pub fn gate(view: &View<'_>) -> Result<Gate> {
     decode(view.system(GATE)?.unwrap_or_default())
+}
+
+pub fn load(view: &View<'_>) -> Result<Load> {
+    decode(view.system(LOAD)?.unwrap_or_default())
+}
+
+/// Writes a row, or deletes it if its value is empty.
+pub fn put(txn: &mut Txn<'_>, name: &[u8], value: &impl prost::Message) {
+    match &value.encode_to_vec()[..] {
+        [] => txn.delete_system(name),
+        value => txn.put_system(name, value),
+    }
+}
+
+pub fn intent_count(view: &View<'_>) -> Result<u64> {
+    let mut count = 0;
+    view.for_each_system(INTENTS, |_, _| {
+        count += 1;
+        ControlFlow::Continue(())
+    })?;
+    Ok(count)
 }
 
 pub fn intents(view: &View<'_>) -> Result<Vec<Intent>> {

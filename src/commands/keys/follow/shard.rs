@@ -148,6 +148,8 @@ fn open(txn: &mut Txn<'_>, id: u64, end: u16) -> Result<()> {
     if !txn.view().databases().is_empty() {
         return Err(refuse("ERR it has keys, which would be lost").into());
     }
+    // A prepared transaction may still create keys.
+    txn.require_all_keys()?;
     txn.put_system(PROGRESS_ROW, &word(id));
     Ok(())
 }

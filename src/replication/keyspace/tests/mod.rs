@@ -14,6 +14,7 @@ mod limits;
 mod log;
 mod replica;
 mod sessions;
+mod transactions;
 mod uploads;
 
 use proptest::prelude::*;
