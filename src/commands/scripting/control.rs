@@ -45,9 +45,7 @@ impl Control {
         let args = &mut Args::new(command, request);
         let reply = within_read_budget(view, || super::answer(view, args, seed, Some(self)));
         self.end();
-        if view.steps().met_foreign() {
-            return Err(resp::ReplyError::CrossSlot.into());
-        }
+        crate::check_lookups(view.steps(), view.level())?;
         let _ = out.reply(&reply?);
         Ok(())
     }

@@ -14,8 +14,8 @@ use crate::{Args, Command, Parse, Result, Write};
 
 /// EVAL script numkeys [key [key ...]] [arg [arg ...]], and the same with a digest or the name of a function.
 pub(super) struct Eval {
-    form: Form,
-    script: Bytes,
+    pub form: Form,
+    pub script: Bytes,
     /// Keys, then other arguments.
     words: Vec<Bytes>,
     keys: usize,
@@ -33,6 +33,13 @@ pub enum By {
     Source,
     Digest,
     Name,
+}
+
+impl By {
+    /// The error for an unknown digest or name.
+    pub fn missing(self) -> ReplyError {
+        if self == Self::Name { refuse("ERR Function not found") } else { ReplyError::NoScript }
+    }
 }
 
 impl Form {
@@ -93,15 +100,13 @@ impl Eval {
     fn find(&self, view: &View<'_>) -> Result<(Script, bool)> {
         let kept = match self.form.by {
             By::Source => return Script::of(view, &self.script),
-            By::Digest => Script::find(view, &self.script)?.ok_or(ReplyError::NoScript),
-            By::Name => {
-                libraries::find(view, &self.script)?.ok_or_else(|| refuse("ERR Function not found"))
-            }
+            By::Digest => Script::find(view, &self.script)?,
+            By::Name => libraries::find(view, &self.script)?,
         };
-        Ok((kept?, true))
+        Ok((kept.ok_or_else(|| self.form.by.missing())?, true))
     }
 
-    fn run<'a>(&'a self, script: &Script, data: Data<'a, '_>) -> Result<Reply> {
+    pub fn run<'a>(&'a self, script: &Script, data: Data<'a, '_>) -> Result<Reply> {
         if self.form.is_read_only && script.access.declares_writes() == Some(true) {
             return Err(
                 refuse("ERR Can not execute a script with write flag using *_ro command.").into()

@@ -13,6 +13,7 @@ use resp::{Reply, ReplyError};
 use storage::{Message, Restrictions, Steps, Txn, View};
 
 use super::Control;
+use super::coordinated::Execution;
 use super::memory::{self, Baseline, out_of_memory};
 use crate::acl::Caller;
 use crate::errors::refuse;
@@ -28,6 +29,11 @@ pub enum Data<'a, 's> {
         seed: u64,
         control: Option<&'a Control>,
     },
+    /// The shards of a cross-shard transaction.
+    Coordinated {
+        run: &'a Execution,
+        seed: u64,
+    },
 }
 
 impl Data<'_, '_> {
@@ -35,13 +41,16 @@ impl Data<'_, '_> {
         match self {
             Self::Log(txn) => txn.steps(),
             Self::Committed { view, .. } => view.steps(),
+            Self::Coordinated { run, .. } => &run.steps,
         }
     }
 
-    fn look<T>(&self, read: impl FnOnce(&View<'_>) -> T) -> T {
+    /// Reads a fact from the state, or from the coordinator of a script that has no state.
+    fn look<T>(&self, read: impl FnOnce(&View<'_>) -> T, ask: impl FnOnce(&Execution) -> T) -> T {
         match self {
             Self::Log(txn) => read(&txn.view()),
             Self::Committed { view, .. } => read(view),
+            Self::Coordinated { run, .. } => ask(run),
         }
     }
 }
@@ -87,8 +96,10 @@ impl<'a, 's> ScriptHost<'a, 's> {
         declared: &'a [Bytes],
         script: impl FnOnce(&mut Self) -> Result<Reply, Abort>,
     ) -> Result<Reply> {
-        let (db, level, caller) = data.look(|view| (view.db(), view.level(), view.caller()));
-        let is_split = data.look(|view| view.is_split());
+        let (db, level, caller, is_split) = data.look(
+            |view| (view.db(), view.level(), view.caller::<Caller>(), view.is_split()),
+            |run| (run.context.db, run.context.level, run.context.caller.clone(), true),
+        );
         let (baseline, reason) = (Baseline::of(data.steps()), Error::TooMuch);
         let mut host =
             Self { data, may_write, declared, caller, db, level, is_split, baseline, reason };
@@ -122,7 +133,7 @@ impl<'a, 's> ScriptHost<'a, 's> {
         if command.is_refused_in_scripts() {
             Err(not_allowed())
         } else if self.is_split && !command.stays_with_keys() {
-            Err(crate::needs_one_shard(&format!("'{}' in a script", command.name)))
+            self.admit_wide(command).map(|()| command)
         } else if command.is_write() && !self.may_write {
             Err(read_only())
         } else if self.level < COMPATIBILITY_LEVEL
@@ -135,6 +146,19 @@ impl<'a, 's> ScriptHost<'a, 's> {
         } else {
             Ok(command)
         }
+    }
+
+    /// Of the commands that concern all shards, only listings are allowed, and they need a cross-shard transaction.
+    fn admit_wide(&self, command: &Command) -> Result<(), ReplyError> {
+        let is_listing = matches!(command.name, "keys" | "scan" | "dbsize" | "randomkey");
+        if !is_listing || self.level < COMPATIBILITY_LEVEL {
+            return Err(crate::needs_one_shard(&format!("'{}' in a script", command.name)));
+        }
+        if matches!(self.data, Data::Coordinated { .. }) {
+            return Ok(());
+        }
+        self.data.steps().note_foreign();
+        Err(ReplyError::CrossSlot)
     }
 
     fn carry_out(&mut self, request: &[Bytes]) -> Result<Reply> {
@@ -153,13 +177,17 @@ impl<'a, 's> ScriptHost<'a, 's> {
         match &mut self.data {
             Data::Log(txn) => txn.note_call(command.id, self.db, request),
             Data::Committed { view, .. } => view.note_call(command.id, self.db, request),
+            Data::Coordinated { run, .. } => {
+                run.calls.borrow_mut().note(command.id, self.db, request)
+            }
         }
         if command.is_read() {
             self.note_reads(command, request)?;
         }
         let args = &mut Args::from_script(command, request);
         if command.names_database() {
-            args.limit_databases(self.data.look(crate::databases::count)?);
+            let count = self.data.look(crate::databases::count, |run| Ok(run.context.databases));
+            args.limit_databases(count?);
         }
         match command.handler {
             Handler::Admin(verb) => self.answer_for_node(verb.parse(args)?),
@@ -185,6 +213,9 @@ impl<'a, 's> ScriptHost<'a, 's> {
         match &mut self.data {
             Data::Log(txn) => txn.note_reads(keys),
             Data::Committed { view, .. } => view.note_reads(keys),
+            Data::Coordinated { run, .. } => {
+                run.calls.borrow_mut().note_reads(run.context.author, keys, &run.steps)
+            }
         }
     }
 
@@ -225,13 +256,14 @@ impl<'a, 's> ScriptHost<'a, 's> {
                 let seed = self.seed();
                 view.in_database(self.db, || crate::read_args(view, args, seed))
             }
+            Data::Coordinated { run, .. } => run.call(self.db, args),
         }
     }
 
     fn answer_for_node(&mut self, verb: AdminVerb) -> Result<Reply> {
         match (verb, &mut self.data) {
             (AdminVerb::Time, data) => {
-                let now = data.look(|view| view.clock());
+                let now = data.look(|view| Ok(view.clock()), Execution::time_ms)?;
                 Ok(Reply::Array(
                     [now / 1000, now % 1000 * 1000].map(|it| Reply::bulk(it.to_string())).into(),
                 ))
@@ -253,6 +285,12 @@ impl<'a, 's> ScriptHost<'a, 's> {
                 txn.add_message(Message { sharded, channel, payload: message });
                 Ok(Reply::Integer(0))
             }
+            (AdminVerb::Publish { sharded, channel, message }, Data::Coordinated { run, .. })
+                if self.may_write =>
+            {
+                run.publish(Message { sharded, channel, payload: message });
+                Ok(Reply::Integer(0))
+            }
             (AdminVerb::Publish { .. }, _) => Err(read_only().into()),
             _ => Err(not_allowed().into()),
         }
@@ -265,6 +303,7 @@ impl Host for ScriptHost<'_, '_> {
             Data::Committed { view, control: Some(control), .. } => {
                 control.spend(view.steps(), steps)
             }
+            Data::Coordinated { run, .. } => run.spend(steps),
             _ => self.data.steps().spend(steps).map_err(Error::from),
         };
         spent.map_err(|reason| self.abort(reason))
@@ -272,6 +311,13 @@ impl Host for ScriptHost<'_, '_> {
 
     fn call(&mut self, request: &[Bytes]) -> Result<Reply, Abort> {
         let outcome = self.carry_out(request);
+        // The reply is void after a locked or out-of-range key. The script's caller turns the flag into its refusal.
+        if self.data.steps().is_refused()
+            && self.level >= COMPATIBILITY_LEVEL
+            && matches!(outcome, Ok(_) | Err(Error::Reply(_)))
+        {
+            return Err(self.abort(ReplyError::CrossSlot.into()));
+        }
         self.tell(outcome)
     }
 
@@ -299,7 +345,7 @@ impl Host for ScriptHost<'_, '_> {
         match &mut self.data {
             Data::Log(txn) => txn.rng().next_u64(),
             // The seeds of a reader's queries are neighbours, which must not show.
-            Data::Committed { seed, .. } => {
+            Data::Committed { seed, .. } | Data::Coordinated { seed, .. } => {
                 *seed = (*seed ^ *seed >> 32).wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(1);
                 *seed
             }

@@ -2,12 +2,14 @@
 //!
 //! Invariants
 //! * A script is one request of the log, and every replica runs it. One that cannot write is a read instead
-//!   ([`is_query`]), with the same answer.
+//!   ([`is_query`]), with the same answer. One that needs several shards runs on its coordinator.
 //! * What it wrote before an error of its own stays, as in Redis. Of one that exceeds a limit nothing stays.
 //! * Scripts and libraries are replicated state, in rows of the keyspace's own.
 
 mod compiled;
 mod control;
+#[doc(hidden)]
+pub mod coordinated;
 mod eval;
 mod function;
 mod host;
@@ -18,6 +20,7 @@ mod rows;
 mod script;
 mod scripts;
 mod source;
+mod steps;
 
 use super::command::{Command, at_least, exactly};
 use super::hints::{Group, Hints};
@@ -34,6 +37,8 @@ pub(super) use libraries::sources as library_sources;
 pub use routing::{LogNeed, changes_no_data, is_query, log_need};
 pub use rows::Usage;
 pub(crate) use script::no_source;
+#[doc(hidden)]
+pub use steps::{marked_call, run_step};
 
 const KEEP: &str = "talus.keepscript";
 const ALL_NODES: &[&str] = &["request_policy:all_nodes", "response_policy:all_succeeded"];

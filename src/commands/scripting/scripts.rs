@@ -83,16 +83,24 @@ impl Script {
     /// The script of a source, and whether it is kept.
     pub fn of(view: &View<'_>, source: &[u8]) -> Result<(Self, bool)> {
         let digest = digest(source, view.steps())?;
-        if let Some(mut kept) = Self::find(view, &digest)? {
-            // It may have been classified at a level that has no `server` variable.
-            if kept.access.only_reads && may_write_through_server(source, view.level()) {
-                kept.access.only_reads = false;
-            }
-            return Ok((kept, true));
+        match Self::find(view, &digest)? {
+            Some(kept) => Ok((kept.reclassified(source, view.level()), true)),
+            None => Ok((Self::compile(digest, source, view.steps(), view.level())?, false)),
         }
-        compiled::charge(source, view.steps())?;
-        let access = Access::of(source, view.level())?;
-        Ok((Self { digest, access, bytecode: compiled::compile(Kind::Script, source)? }, false))
+    }
+
+    /// Corrects the access of a script that was stored at a level that has no `server` variable.
+    pub fn reclassified(mut self, source: &[u8], level: u32) -> Self {
+        if self.access.only_reads && may_write_through_server(source, level) {
+            self.access.only_reads = false;
+        }
+        self
+    }
+
+    pub fn compile(digest: Digest, source: &[u8], steps: &Steps, level: u32) -> Result<Self> {
+        compiled::charge(source, steps)?;
+        let access = Access::of(source, level)?;
+        Ok(Self { digest, access, bytecode: compiled::compile(Kind::Script, source)? })
     }
 
     /// Keeps one that is not kept yet, until newer ones need its room.

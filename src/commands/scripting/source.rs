@@ -35,12 +35,17 @@ impl Access {
 
     /// The restrictions that are left for its calls. One with flags is refused as a whole, or not at all.
     pub fn admit(self, restrictions: Restrictions) -> Result<Restrictions, ReplyError> {
-        let Some(flags) = self.flags else { return Ok(restrictions) };
+        if self.flags.is_none() {
+            return Ok(restrictions);
+        }
         if self.may_write() {
-            let allows_oom = Flags(flags).names().any(|name| name == "allow-oom");
-            restrictions::admit_write(restrictions, !allows_oom)?;
+            restrictions::admit_write(restrictions, !self.allows_oom())?;
         }
         Ok(Restrictions::default())
+    }
+
+    pub fn allows_oom(self) -> bool {
+        self.flags.is_some_and(|flags| Flags(flags).names().any(|name| name == "allow-oom"))
     }
 
     pub fn may_write(self) -> bool {

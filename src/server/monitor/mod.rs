@@ -25,6 +25,7 @@ use crate::clients::Mailbox;
 use crate::session::{Ending, Finished, Plan};
 use members::Streams;
 pub use members::{MonitorStream, follow_members_for_monitors, serve_monitor};
+use talus_base::config::Live;
 use talus_base::config::value::OutputLimit;
 use talus_commands::{Command, selects};
 
@@ -67,6 +68,25 @@ impl Monitors {
         }
     }
 
+    /// Shows the monitors of all nodes the calls of a script that ran only on this node.
+    pub(crate) fn show_calls(&self, config: &Live, calls: &Calls) {
+        if self.has_any() {
+            lines_of(calls).for_each(|line| self.show_everywhere(config, line));
+        }
+    }
+
+    fn show_everywhere(&self, config: &Live, line: Bytes) {
+        let hard = config.now().limits.messages_bytes_max;
+        self.with_audience(|audience| {
+            audience.show_clients(line.clone());
+            for member in audience.members.iter().filter_map(Weak::upgrade) {
+                if !member.put(line.clone(), &OutputLimit { hard, ..OutputLimit::default() }) {
+                    tracing::warn!("MONITOR buffer limit reached: a member is reading too slowly");
+                }
+            }
+        });
+    }
+
     fn with_audience(&self, work: impl FnOnce(&mut Audience)) {
         let mut audience = self.audience.lock();
         work(&mut audience);
@@ -98,7 +118,8 @@ pub fn show(server: &Server, client: &Client, mut db: u32, plan: &Plan, other: O
         let exists = |db: &u32| *db < server.access().users().config.databases();
         db = selects(command, request).filter(exists).unwrap_or(db);
         if command.is_monitored() {
-            show_everywhere(server, line::write(db, client.address(), request));
+            let line = line::write(db, client.address(), request);
+            server.observers.monitors.show_everywhere(&server.config, line);
         }
     };
     match plan {
@@ -117,25 +138,11 @@ pub fn show(server: &Server, client: &Client, mut db: u32, plan: &Plan, other: O
 /// Counts and shows what scripts have called that were answered as reads.
 pub fn report_calls(server: &Server, calls: &Calls) {
     server.telemetry.called_by_scripts(calls.counts());
-    if server.observers.monitors.has_any() {
-        lines_of(calls).for_each(|line| show_everywhere(server, line));
-    }
+    server.observers.monitors.show_calls(&server.config, calls);
 }
 
 fn lines_of(calls: &Calls) -> impl Iterator<Item = Bytes> {
     calls.requests().map(|(db, request)| line::write(db, "lua", &request))
-}
-
-fn show_everywhere(server: &Server, line: Bytes) {
-    let hard = server.config.now().limits.messages_bytes_max;
-    server.observers.monitors.with_audience(|audience| {
-        audience.show_clients(line.clone());
-        for member in audience.members.iter().filter_map(Weak::upgrade) {
-            if !member.put(line.clone(), &OutputLimit { hard, ..OutputLimit::default() }) {
-                tracing::warn!("MONITOR buffer limit reached: a member is reading too slowly");
-            }
-        }
-    });
 }
 
 impl Audience {
