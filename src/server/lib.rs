@@ -19,6 +19,7 @@ mod control;
 #[doc(hidden)]
 pub mod damage;
 mod export;
+mod lock_stats;
 mod maintenance;
 mod metrics;
 mod monitor;
@@ -62,6 +63,8 @@ pub use export::records::{BacklogStream, serve_backlog};
 #[doc(hidden)]
 pub use export::remote::{ExportStream, serve_export};
 pub use export::{Export, export};
+#[doc(hidden)]
+pub use lock_stats::LockStats;
 pub use maintenance::big_keys::watch_big_keys;
 pub use maintenance::restrictions::{update as update_restrictions, watch_restrictions};
 pub use maintenance::sweep::sweep_regularly;
@@ -218,13 +221,16 @@ impl Server {
         self.shards.load_full().carry_out(args).await
     }
 
-    /// The replica here that has these keys, behind a barrier.
-    async fn latest_with(&self, keys: &[Bytes]) -> Result<Arc<Replica>, ReplyError> {
+    /// The replica here that has these keys, after a barrier and the transactions that have locked them.
+    async fn latest_with(&self, db: u32, keys: &[Bytes]) -> Result<Arc<Replica>, ReplyError> {
         let slots = || keys.iter().map(|key| storage::slot_of(key));
         let replica = self.shards.load_full().latest_here(slots().next().unwrap_or(0)).await?;
         let own = replica.current.load().slots();
         if slots().all(|slot| own.contains(&slot)) {
+            read::locks::await_keys(self, &replica, db, keys).await?;
             Ok(replica)
+        } else if replica.level() >= talus_commands::COMPATIBILITY_LEVEL {
+            Err(talus_replication::transaction::errors::unsupported("this command"))
         } else {
             Err(ReplyError::CrossSlot)
         }

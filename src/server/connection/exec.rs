@@ -21,6 +21,7 @@ use super::limits::ELEMENTS_MAX;
 use super::subscriber::subscribe_in_exec;
 use crate::audit::Pending;
 use crate::read::consistency::catch_up;
+use crate::read::locks::{self, LocalWaits};
 use crate::read::long_reads::{self, Outlet};
 use crate::read::{self, refusal};
 use crate::resources::long::Turn;
@@ -97,7 +98,8 @@ impl Connection {
         let reader = Reader { server: &server, consistency: level, touches: client.touches() };
         let allowed = |reply| server.recheck_item(&client, item, level).map(|_| reply);
         let route = shards.route_of(keyspace::placement::one_slot(item).unwrap_or(0));
-        if let Some(replica) = route.serving() {
+        let mut waits = LocalWaits::default();
+        while let Some(replica) = route.serving() {
             route.count(1);
             let looked = async {
                 catch_up(&route, &replica, &client, level).await?;
@@ -110,6 +112,10 @@ impl Connection {
             let has_left = |reply: &Reply| reply.is_error() && route.serving().is_none();
             if !reply.as_ref().is_some_and(|reply| shards.is_sent_on(reply) || has_left(reply)) {
                 return Ok(reply);
+            }
+            let is_locked = matches!(reply, Some(Reply::Error(ReplyError::Locked)));
+            if !is_locked || !Box::pin(waits.for_item(&server, &replica, item)).await {
+                break;
             }
         }
         let reply = shards.dispatch(Way::Read(reader), std::slice::from_ref(item)).await.pop();
@@ -295,6 +301,7 @@ impl Reading {
         locals: oneshot::Receiver<Locals>,
     ) -> Result<(), ReplyError> {
         keyspace::placement::check(view, &self.item)?;
+        locks::check_streamed(view, &self.item, self.exec.consistency)?;
         let holds = keyspace::watches_hold(view, &self.item.watches);
         if !holds.map_err(|fault| crate::damage::of_view(view, &fault))? {
             return outlet.write(self.protocol, |out| {

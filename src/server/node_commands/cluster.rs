@@ -207,7 +207,9 @@ async fn current_store(server: &Server, slot: u16) -> Result<Arc<Store>, ReplyEr
     if slot >= SLOTS {
         return Err(ReplyError::Raw("ERR Invalid slot".into()));
     }
-    Ok(server.shards.load_full().latest_here(slot).await?.current.load_full())
+    let replica = server.shards.load_full().latest_here(slot).await?;
+    crate::read::locks::await_all(server, &replica).await?;
+    Ok(replica.current.load_full())
 }
 
 /// Calls `f` with the keys of a slot until it has enough of them.

@@ -68,7 +68,7 @@ async fn digest(server: &Server) -> Result<Reply, ReplyError> {
 
 /// A digest of each value, of zeros where there is none.
 async fn digest_values(server: &Server, db: u32, keys: Vec<Bytes>) -> Result<Reply, ReplyError> {
-    let replica = server.latest_with(&keys).await?;
+    let replica = server.latest_with(db, &keys).await?;
     let digests = with_store(replica.current.load_full(), move |store| {
         store.drain()?;
         let snapshot = store.snapshot()?;
@@ -96,7 +96,7 @@ async fn reload(server: &Server) -> Reply {
 }
 
 async fn object(server: &Server, client: &Client, key: &Bytes) -> Result<Reply, ReplyError> {
-    let replica = server.latest_with(std::slice::from_ref(key)).await?;
+    let replica = server.latest_with(client.db(), std::slice::from_ref(key)).await?;
     let store = replica.current.load();
     let view = store.view(client.db(), replica.packer.now_ms());
     let header = crate::damage::checked(&store, view.header(key))?;

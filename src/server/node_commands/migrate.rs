@@ -49,7 +49,7 @@ pub async fn migrate(
     client: &Client,
     migration: &Migration,
 ) -> Result<Reply, ReplyError> {
-    let replica = server.latest_with(&migration.keys).await?;
+    let replica = server.latest_with(client.db(), &migration.keys).await?;
     let user = server.recheck(client, &migration.request)?.revision;
     let (db, keys, shared) = (client.db(), migration.keys.clone(), Arc::clone(server));
     let dumped =

@@ -9,6 +9,8 @@
 
 pub(crate) mod consistency;
 mod fetches;
+mod items;
+pub(crate) mod locks;
 pub(crate) mod long_reads;
 pub(crate) mod look;
 pub(crate) mod plan;
@@ -21,18 +23,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use proto::log::v1::Item;
 use raft::ReadError;
 use resp::{Protocol, Reply, ReplyError, ReplyWriter};
 use storage::{Lookups, PREFETCHED_MAX, View};
 
+pub use self::items::{item, look_for_item, own, versions};
+use self::locks::LocalWaits;
 use self::long_reads::Outlet;
 use self::look::{LOG_TIME, Looks, Next, push_time};
 use self::plan::item_of;
 pub use self::plan::run;
 use self::script_reads::Logged;
 use super::monitor::report_calls;
-use super::shards::{Reader, Way};
 use super::tracking::cached_keys;
 use super::{Client, Replica, Server, damage};
 use crate::connection::wire::Wire;
@@ -41,8 +43,7 @@ use crate::session::Query;
 use talus_base::config::Consistency;
 use talus_commands::Handler;
 use talus_commands::acl::Caller;
-use talus_replication::keyspace::{self, placement};
-use talus_replication::router::RequestLimits;
+use talus_replication::keyspace::placement;
 
 /// A look that has taken so many steps of a nanosecond ends with the query in hand.
 const LOOK_STEPS: u64 = 20_000;
@@ -55,12 +56,16 @@ pub(super) struct Reading<'a> {
     replica: Arc<Replica>,
     protocol: Protocol,
     pub wire: &'a mut Wire,
+    /// A reply came from a later state than the barriers guarantee, so the remaining queries need new ones.
+    is_outdated: bool,
 }
 
 /// What a look has found, and why it ended.
 struct Look {
     replies: Vec<Answer>,
     then: Next,
+    /// Why this replica cannot answer the next query now.
+    refusal: Option<ReplyError>,
 }
 
 /// The answer to a query.
@@ -77,8 +82,12 @@ impl From<ReplyError> for Answer {
 }
 
 impl Reading<'_> {
-    /// Goes on at another replica, which is new enough.
-    pub async fn answer_at(&mut self, replica: Arc<Replica>, queries: &[Query]) -> io::Result<()> {
+    /// Goes on at another replica, which is new enough. Returns the number of queries answered.
+    pub async fn answer_at(
+        &mut self,
+        replica: Arc<Replica>,
+        queries: &[Query],
+    ) -> io::Result<usize> {
         self.replica = replica;
         match self.server.confirm(self.wire.client(), queries[0].consistency) {
             true => self.answer(queries).await,
@@ -86,21 +95,35 @@ impl Reading<'_> {
         }
     }
 
-    async fn answer(&mut self, queries: &[Query]) -> io::Result<()> {
+    async fn answer(&mut self, queries: &[Query]) -> io::Result<usize> {
         remember(self.server, self.wire.client(), queries).await;
         let replica = Arc::clone(&self.replica);
         let mut looks = Looks::new(&replica);
         let mut rest = queries;
         // How many were left when the log was last asked: that is done once for a script.
         let mut logged_at = None;
-        while !rest.is_empty() {
-            let Look { replies, then } = look(self.server, &mut looks, rest, self.protocol);
+        // The lock waits of the first query, while `waited_at` queries are left.
+        let (mut waits, mut waited_at) = (LocalWaits::default(), 0);
+        while !rest.is_empty() && !self.is_outdated {
+            let has_waited = waited_at == rest.len();
+            let Look { replies, then, refusal } =
+                look(self.server, &mut looks, rest, self.protocol, has_waited);
             for (query, reply) in rest.iter().zip(&replies) {
                 self.give(query, reply).await?;
                 looks.begin_answer();
             }
             rest = rest.get(replies.len()..).unwrap_or_default();
             let Some(next) = rest.first() else { break };
+            if let Some(refusal) = refusal {
+                if waited_at != rest.len() {
+                    (waits, waited_at) = (LocalWaits::default(), rest.len());
+                }
+                if !Box::pin(self.wait_or_give(next, refusal, &mut waits)).await? {
+                    rest = &rest[1..];
+                }
+                looks.begin_answer();
+                continue;
+            }
             let same = || rest.iter().take_while(|query| query.db == next.db);
             let keys = || keys_to_fetch(same().map(|query| &query.request[..]));
             match looks.prepare(then, next.db, keys).await {
@@ -115,13 +138,28 @@ impl Reading<'_> {
                     looks.begin_answer();
                     rest = rest.get(1..).unwrap_or_default();
                 }
-                Err(error) => return self.refuse(rest, error).await,
+                Err(error) => return self.refuse(rest, error).await.map(|()| queries.len()),
             }
         }
         for caller in queries.iter().filter_map(|query| query.caller.as_deref()) {
             self.server.access().note_scripts(Some(self.wire.client()), caller);
         }
-        Ok(())
+        Ok(queries.len() - rest.len())
+    }
+
+    /// Handles the error of a query. Returns true if it has waited for a lock, and the query must be repeated here.
+    async fn wait_or_give(
+        &mut self,
+        query: &Query,
+        error: ReplyError,
+        waits: &mut LocalWaits,
+    ) -> io::Result<bool> {
+        if matches!(error, ReplyError::Locked)
+            && waits.for_item(self.server, &self.replica, &item_of(query)).await
+        {
+            return Ok(true);
+        }
+        self.give(query, &error.into()).await.map(|()| false)
     }
 
     /// Sees to the first query, a script that takes long or needs the log. Returns those that are left to answer.
@@ -134,6 +172,7 @@ impl Reading<'_> {
             Ok(Logged::Nothing) => return self.answer_elsewhere(script).await.map(|()| others),
             Ok(Logged::Source) => queries,
             Ok(Logged::Call(reply)) => {
+                self.is_outdated = true;
                 self.give(script, &Answer::Reply(reply)).await.map(|()| others)?
             }
         };
@@ -144,16 +183,19 @@ impl Reading<'_> {
     }
 
     /// Users have changed since the queries were checked.
-    async fn answer_if_allowed(&mut self, queries: &[Query]) -> io::Result<()> {
-        for query in queries {
+    async fn answer_if_allowed(&mut self, queries: &[Query]) -> io::Result<usize> {
+        for (at, query) in queries.iter().enumerate() {
+            if self.is_outdated {
+                return Ok(at);
+            }
             match self.server.recheck_read(self.wire.client(), &query.request, query.consistency) {
                 Ok(user) => {
-                    self.answer(&[Query { caller: Caller::of(&user), ..query.clone() }]).await?
+                    self.answer(&[Query { caller: Caller::of(&user), ..query.clone() }]).await?;
                 }
                 Err(error) => self.give(query, &error.into()).await?,
             }
         }
-        Ok(())
+        Ok(queries.len())
     }
 
     async fn refuse(&mut self, queries: &[Query], error: ReplyError) -> io::Result<()> {
@@ -171,6 +213,7 @@ impl Reading<'_> {
                 if self.server.shards.load().is_sent_on(failed)
                     || (damage::is_unreadable(error) && self.server.is_split()) =>
             {
+                self.is_outdated |= is_redirect(error);
                 Box::pin(async {
                     let reply = self.ask_elsewhere(query).await;
                     self.give_reply(query, reply).await
@@ -224,6 +267,17 @@ impl Reading<'_> {
             // A read has no other effect than its reply.
             return Ok(());
         }
+        let mut waits = LocalWaits::default();
+        while let Err(error) = self.stream(query).await? {
+            if !Box::pin(self.wait_or_give(query, error, &mut waits)).await? {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes the reply to a query from a snapshot. After the inner error, nothing was written.
+    async fn stream(&mut self, query: &Query) -> io::Result<Result<(), ReplyError>> {
         let (server, protocol, asked) = (Arc::clone(self.server), self.protocol, query.clone());
         let threshold = Duration::from_millis(server.config.now().limits.script_busy_ms.0);
         let script = query.command.is_script().then(|| self.server.scripts.begin(query, threshold));
@@ -231,6 +285,8 @@ impl Reading<'_> {
         self.server.observers.tracking.remember(self.wire.client(), || declared_keys(query)).await;
         let give = move |view: &mut View<'_>, outlet: &mut Outlet<'_>| {
             check_place(view, &asked)?;
+            // A look has preceded this, so a listing has waited.
+            locks::check_query(view, &asked, true)?;
             view.select(asked.db);
             view.set_caller(asked.caller.clone());
             view.set_author(asked.author);
@@ -251,15 +307,10 @@ impl Reading<'_> {
             given
         };
         let (replica, name, begun) = (&self.replica, query.command.name, self.wire.begin());
-        match long_reads::relay(self.server, replica, query.consistency, name, self.wire, give)
-            .await?
-        {
-            Ok(()) => {
-                self.account_reply(query, self.wire.produced_since(begun));
-                Ok(())
-            }
-            Err(error) => self.give(query, &error.into()).await,
-        }
+        let given =
+            long_reads::relay(self.server, replica, query.consistency, name, self.wire, give)
+                .await?;
+        Ok(given.map(|()| self.account_reply(query, self.wire.produced_since(begun))))
     }
 }
 
@@ -270,6 +321,11 @@ async fn remember(server: &Server, client: &Client, queries: &[impl Borrow<Query
         cached_keys(reads.map(|query| (query.command, &query.request[..])))
     };
     server.observers.tracking.remember(client, keys).await;
+}
+
+/// Whether an error asks the node to try again, later or in other shards.
+fn is_redirect(error: &ReplyError) -> bool {
+    matches!(error, ReplyError::Beyond { .. } | ReplyError::Locked | ReplyError::SpansShards)
 }
 
 /// Whether a query is for the shard of a view.
@@ -290,90 +346,6 @@ fn declared_keys(Query { command, request, .. }: &Query) -> Vec<&Bytes> {
 /// The keys that requests will look for, as far as they are worth fetching together.
 fn keys_to_fetch<'r>(requests: impl Iterator<Item = &'r [Bytes]>) -> Vec<Bytes> {
     requests.flat_map(talus_commands::keys_of).take(FETCHED_MAX).cloned().collect()
-}
-
-/// The reply to an item that changes nothing, from a replica that is new enough; `None` if that takes longer than a look
-/// may. It is a use of its keys if it `touches` them.
-///
-/// # Errors
-/// When there is no leader with a quorum.
-pub async fn look_for_item(
-    Reader { server, consistency, touches }: Reader<'_>,
-    replica: &Replica,
-    item: &Item,
-) -> Result<Option<Reply>, ReplyError> {
-    let keys = || keys_to_fetch(item.requests.iter().map(|request| &request.args[..]));
-    // What the server asks for itself is in no statistics.
-    let is_clients = item.user != keyspace::users::SERVER;
-    let answer = |view: &mut View<'_>| {
-        view.count_uses(touches && is_clients);
-        view.keep_misses(wants_misses(server) && is_clients);
-        let answer = keyspace::read_item(view, item, rand::random());
-        (answer.unwrap_or_else(|error| reply_of(view, error)), view.take_misses(), view.lookups())
-    };
-    let told = Looks::new(replica).until_told(item.db, consistency, keys, answer).await?;
-    Ok(told.map(|(reply, misses, lookups)| {
-        publish_misses(server, misses);
-        count(server, if is_clients { lookups } else { Lookups::default() });
-        reply
-    }))
-}
-
-/// The same, however long it takes within the budget of a request.
-///
-/// # Errors
-/// When there is no leader with a quorum.
-pub async fn item(reader: Reader<'_>, replica: &Replica, item: &Item) -> Result<Reply, ReplyError> {
-    match look_for_item(reader, replica, item).await? {
-        // As an error, it makes the caller try another replica.
-        Some(Reply::Error(error)) if damage::is_unreadable(&error) => return Err(error),
-        Some(reply) => return Ok(reply),
-        None => {}
-    }
-    let Reader { server, consistency, touches } = reader;
-    let (item, limits) = (item.clone(), RequestLimits::of(&server.config));
-    let read = move |view: &mut View<'_>, _: &mut _| {
-        view.count_uses(touches && item.user != keyspace::users::SERVER);
-        let quota = limits.for_read(view.steps());
-        // These go through all keys, but hold few; or see to that themselves, as KEYS does.
-        if !matches!(placement::reach(&item), talus_commands::Reach::All(_)) {
-            view.steps().share_quota(quota);
-        }
-        Ok(match keyspace::read_item(view, &item, rand::random()) {
-            Err(talus_commands::Error::TooMuch) => {
-                let resource = view.steps().exceeded().unwrap_or(storage::Resource::Work);
-                let advice = ", and its reply would have to be buffered; request less data, or use a node that has the shard";
-                talus_commands::limits::exceeded(resource, quota, advice).into()
-            }
-            answer => answer.unwrap_or_else(|error| refusal(error).into()),
-        })
-    };
-    long_reads::on_snapshot(server, replica, consistency, "a shard", read).await
-}
-
-/// The latest replies to requests of the server itself, each of one key.
-pub async fn own(server: &Arc<Server>, db: u32, requests: Vec<Vec<Bytes>>) -> Vec<Reply> {
-    let items: Vec<_> =
-        requests.into_iter().map(|args| Item { db, ..keyspace::users::own_item(args) }).collect();
-    server.shards.load_full().dispatch(Way::Read(Reader::linearizable(server)), &items).await
-}
-
-/// The versions of keys, for WATCH. Each by itself: that some others have changed meanwhile is what EXEC will find.
-///
-/// # Errors
-/// When there is no leader with a quorum.
-pub async fn versions(
-    server: &Arc<Server>,
-    db: u32,
-    keys: &[Bytes],
-) -> Result<Vec<u64>, ReplyError> {
-    let requests = keys.iter().map(|key| vec!["TALUS.VERSION".into(), key.clone()]);
-    let version = |reply| match reply {
-        Reply::Integer(version) => Ok(version.cast_unsigned()),
-        Reply::Error(error) => Err(error),
-        _ => Err(unreadable(&ReadError::Stopped)),
-    };
-    own(server, db, requests.collect()).await.into_iter().map(version).collect()
 }
 
 /// Reads a few rows of one key.
@@ -414,11 +386,17 @@ pub fn unreadable(error: &ReadError) -> ReplyError {
     ReplyError::ClusterDown(format!("cannot read: {error}"))
 }
 
-/// Answers queries from one state for as long as a look may take.
-fn look(server: &Server, looks: &mut Looks<'_>, queries: &[Query], protocol: Protocol) -> Look {
+/// Answers queries from one state for as long as a look may take. The first may have waited for locks.
+fn look(
+    server: &Server,
+    looks: &mut Looks<'_>,
+    queries: &[Query],
+    protocol: Protocol,
+    has_waited: bool,
+) -> Look {
     let seed: u64 = rand::random();
     let mut replies = Vec::with_capacity(queries.len().min(LOOK_STEPS as usize / 500));
-    let mut misses = Vec::new();
+    let (mut misses, mut refusal) = (Vec::new(), None);
     let then = looks.look(queries[0].db, |view| {
         view.keep_misses(wants_misses(server));
         let (mut then, mut lookups) = (Next::Look, Lookups::default());
@@ -436,11 +414,19 @@ fn look(server: &Server, looks: &mut Looks<'_>, queries: &[Query], protocol: Pro
             view.set_caller(query.caller.clone());
             view.set_author(query.author);
             let seed = seed.wrapping_add(replies.len() as u64);
+            let has_waited = has_waited && replies.is_empty();
             let reply = match query.command.handler {
                 _ if let Err(error) = check_place(view, query) => error.into(),
+                _ if let Err(error) = locks::check_query(view, query, has_waited) => error.into(),
                 Handler::Read { gives_faster: true, .. } => encode_one(view, query, protocol),
                 _ => Answer::Reply(answer_one(view, query, seed)),
             };
+            if let Answer::Reply(Reply::Error(error)) = &reply
+                && is_redirect(error)
+            {
+                refusal = Some(error.clone());
+                break;
+            }
             then = Next::after(view, query.consistency);
             if then != Next::Look {
                 break;
@@ -468,7 +454,7 @@ fn look(server: &Server, looks: &mut Looks<'_>, queries: &[Query], protocol: Pro
         Next::Long if !replies.is_empty() => Next::Look,
         then => then,
     };
-    Look { replies, then }
+    Look { replies, then, refusal }
 }
 
 fn count(server: &Server, Lookups { hits, misses }: Lookups) {

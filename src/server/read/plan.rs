@@ -2,6 +2,9 @@
 //!
 //! Each [`Leg`] of the run has two stages. The *barrier* stage prepares all of its shards concurrently: a read
 //! barrier for a local replica, or one call to a node that has the shard. The *read* stage writes the replies.
+//!
+//! A query that is dispatched again, for example as a transaction, sees a later state. That ends the leg, because the
+//! following queries must not see an earlier one.
 
 use std::borrow::Borrow;
 use std::ops::Range;
@@ -25,6 +28,8 @@ use crate::{Client, Replica, Server, now};
 use talus_base::telemetry::traces::Span;
 use talus_replication::keyspace::placement;
 
+const SHORT_LEG: usize = 4;
+
 /// Answers queries of one consistency level in order. Returns how long that took, not counting the time
 /// that the client took to read the replies.
 ///
@@ -39,19 +44,28 @@ pub async fn run(
     let (shards, begun) = (server.shards.load_full(), wire.begin());
     let span = server.telemetry.tracer.as_ref().and_then(|it| trace_reads(it, queries));
     let mut barriers = Barriers { server, shards: &shards, span, took: Duration::ZERO };
-    let mut reading = Reading { server, replica: Arc::clone(&shards.system), protocol, wire };
+    let replica = Arc::clone(&shards.system);
+    let mut reading = Reading { server, replica, protocol, wire, is_outdated: false };
+    // Legs are short after one has ended early, so that few prepared replies are discarded.
+    let mut leg_max = usize::MAX;
     while !queries.is_empty() {
-        let table = shards.table.load_full();
+        let has_ended_early = std::mem::take(&mut reading.is_outdated);
+        leg_max = if has_ended_early { SHORT_LEG } else { leg_max.saturating_mul(2) };
+        let (table, next) = (shards.table.load_full(), &queries[..queries.len().min(leg_max)]);
         let client = reading.wire.client();
         let slot_of = |it: &Query| match Scope::restricts(it.command) && is_scoped(server, client) {
             true => None,
             false => placement::one_slot_of(it.command, &it.request),
         };
-        let (mut source, count) = match table.next_leg(queries, slot_of, || shards.keeps_order()) {
+        let (mut source, count) = match table.next_leg(next, slot_of, || shards.keeps_order()) {
             Leg::One(route, count) => {
                 (barriers.one(reading.wire.client(), route, &queries[..count]).await, count)
             }
-            Leg::Wide => (Source::elsewhere(), 1),
+            Leg::Wide => {
+                reading.answer_from(&mut Source::elsewhere(), &queries[..1]).await?;
+                (queries, reading.is_outdated) = (&queries[1..], false);
+                continue;
+            }
             Leg::Scattered(groups) => {
                 let sources =
                     Box::pin(barriers.each(reading.wire.client(), &groups, queries)).await;
@@ -59,8 +73,8 @@ pub async fn run(
                 continue;
             }
         };
-        reading.answer_from(&mut source, &queries[..count]).await?;
-        queries = &queries[count..];
+        let answered = reading.answer_from(&mut source, &queries[..count]).await?;
+        queries = &queries[answered..];
     }
     let (took, stages) = (wire.took(begun), &server.telemetry.read);
     stages.barrier.record(barriers.took);
@@ -170,7 +184,7 @@ impl Barriers<'_> {
 }
 
 impl Reading<'_> {
-    /// Answers the grouped queries in their original order. Returns the queries that follow them.
+    /// Answers the grouped queries in their original order. Returns the queries that are left.
     async fn interleave<'q>(
         &mut self,
         groups: &Groups<'_>,
@@ -182,17 +196,23 @@ impl Reading<'_> {
             places.iter().for_each(|at| group_at[*at] = group);
         }
         for same in group_at.chunk_by(usize::eq) {
-            self.answer_from(&mut sources[same[0]], &queries[..same.len()]).await?;
-            queries = &queries[same.len()..];
+            let answered = self.answer_from(&mut sources[same[0]], &queries[..same.len()]).await?;
+            queries = &queries[answered..];
+            if self.is_outdated {
+                break;
+            }
         }
         Ok(queries)
     }
 
-    async fn answer_from(&mut self, source: &mut Source, queries: &[Query]) -> io::Result<()> {
+    /// Returns the number of queries answered, which is all unless the leg has ended early.
+    async fn answer_from(&mut self, source: &mut Source, queries: &[Query]) -> io::Result<usize> {
         match source {
             Source::Local(replica) => self.answer_at(Arc::clone(replica), queries).await,
             Source::Remote(replies) => Box::pin(self.relay(replies, queries)).await,
-            Source::Unavailable(error) => self.refuse(queries, error.clone()).await,
+            Source::Unavailable(error) => {
+                self.refuse(queries, error.clone()).await.map(|()| queries.len())
+            }
         }
     }
 
@@ -200,20 +220,26 @@ impl Reading<'_> {
         &mut self,
         fetched: &mut vec::IntoIter<Reply>,
         queries: &[Query],
-    ) -> io::Result<()> {
-        for query in queries {
+    ) -> io::Result<usize> {
+        for (at, query) in queries.iter().enumerate() {
+            if self.is_outdated {
+                return Ok(at);
+            }
             let reply = match fetched.next() {
                 Some(reply) if !self.server.shards.load().is_sent_on(&reply) => {
                     self.if_allowed(query, reply)
                 }
-                _ => {
+                refusal => {
+                    // Without a fetched reply, it is unknown whether the query stays in its shard.
+                    let may_span = query.command.sole_slot(&query.request).is_none();
+                    self.is_outdated = refusal.is_some() || may_span;
                     remember(self.server, self.wire.client(), from_ref(query)).await;
                     self.ask_elsewhere(query).await
                 }
             };
             self.give_reply(query, reply).await?;
         }
-        Ok(())
+        Ok(queries.len())
     }
 
     /// The reply to a query, from wherever its keys are.

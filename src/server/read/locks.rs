@@ -1,0 +1,268 @@
+//! Reads of keys that cross-shard transactions have locked.
+//!
+//! A transaction may have committed while a shard still has its old values, so a read of a locked key is refused with
+//! [`ReplyError::Locked`]. It waits at the local replica first, and then goes to the dispatcher.
+//!
+//! Invariants
+//! * Named keys are checked in the view that answers, before any part of the reply is written.
+//! * A listing waits only for the intents that exist after its barrier. Later ones were undecided when it arrived.
+
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use bytes::Bytes;
+use proto::log::v1::Item;
+use raft::{Mutant, ReadError};
+use resp::ReplyError;
+use storage::View;
+
+use super::look::LOG_TIME;
+use super::unreadable;
+use crate::session::Query;
+use crate::shards::Scope;
+use crate::{Replica, Server, damage, now};
+use talus_base::config::Consistency;
+use talus_commands::{Command, Reach, resolve_at, selects};
+use talus_replication::keyspace::placement;
+use talus_replication::transaction::{Key, TxnId, errors, rows};
+
+/// Local waits are few and short, because the key may be locked again and the replica may be cut off.
+const LOCAL_WAITS_MAX: u32 = 3;
+const LOCAL_WAIT_MAX: Duration = Duration::from_secs(1);
+
+fn respects_locks(consistency: Consistency) -> bool {
+    consistency != Consistency::Stale && !Mutant::ReadIgnoresLocks.is_on()
+}
+
+fn lists_keys(command: &Command) -> bool {
+    Scope::restricts(command) || command.reach() == Reach::Cursor
+}
+
+fn commands_of(item: &Item) -> impl Iterator<Item = (&'static Command, &[Bytes])> {
+    item.requests.iter().filter_map(|it| Some((resolve_at(u32::MAX, &it.args).ok()?, &it.args[..])))
+}
+
+fn is_listing(item: &Item) -> bool {
+    !item.transaction && commands_of(item).any(|(command, _)| lists_keys(command))
+}
+
+/// The keys that an item names or watches.
+fn keys_of(item: &Item) -> Vec<Key> {
+    let watched = item.watches.iter().map(|it| Key { db: it.db, name: it.key.clone() });
+    let (mut keys, mut db) = (Vec::from_iter(watched), item.db);
+    for (command, request) in commands_of(item) {
+        db = selects(command, request).unwrap_or(db);
+        keys.extend(command.keys_of(request).map(|(name, _)| Key { db, name: name.clone() }));
+    }
+    keys
+}
+
+fn holder(view: &View<'_>, db: u32, key: &[u8]) -> Result<Option<TxnId>, ReplyError> {
+    let holder = view.lock_holder(db, key).map_err(|fault| damage::of_view(view, &fault))?;
+    Ok(holder.map(TxnId::from_bytes))
+}
+
+fn check_key(view: &View<'_>, db: u32, key: &[u8]) -> Result<(), ReplyError> {
+    holder(view, db, key)?.map_or(Ok(()), |_| Err(ReplyError::Locked))
+}
+
+/// Refuses a query that names a locked key, and makes the view detect the keys that it does not name.
+/// A listing is refused until it `has_waited`.
+#[inline]
+pub(super) fn check_query(
+    view: &View<'_>,
+    query: &Query,
+    has_waited: bool,
+) -> Result<(), ReplyError> {
+    if !view.has_locks() || !respects_locks(query.consistency) {
+        return Ok(());
+    }
+    let is_listing = lists_keys(query.command);
+    view.respect_locks(!is_listing);
+    if is_listing {
+        return if has_waited { Ok(()) } else { Err(ReplyError::Locked) };
+    }
+    query.command.keys_of(&query.request).try_for_each(|(key, _)| check_key(view, query.db, key))
+}
+
+/// As [`check_query`]. A listing passes, because it has been through [`before_item`].
+pub(super) fn check_item(
+    view: &View<'_>,
+    item: &Item,
+    consistency: Consistency,
+) -> Result<(), ReplyError> {
+    if !view.has_locks() || !respects_locks(consistency) || is_listing(item) {
+        return Ok(());
+    }
+    placement::check(view, item)?;
+    view.respect_locks(true);
+    keys_of(item).iter().try_for_each(|key| check_key(view, key.db, &key.name))
+}
+
+/// As [`check_item`], for a MULTI whose reply is streamed. The patterns of SORT_RO would find a lock too late.
+pub(crate) fn check_streamed(
+    view: &View<'_>,
+    item: &Item,
+    consistency: Consistency,
+) -> Result<(), ReplyError> {
+    let sorts = || commands_of(item).any(|(command, _)| command.name == "sort_ro");
+    if view.has_locks() && respects_locks(consistency) && sorts() {
+        return Err(ReplyError::Locked);
+    }
+    check_item(view, item, consistency)
+}
+
+/// Makes a listing wait for the current intents.
+pub(super) async fn before_item(
+    server: &Server,
+    replica: &Replica,
+    item: &Item,
+    consistency: Consistency,
+) -> Result<(), ReplyError> {
+    let has_any = replica.current.load().has_transactions();
+    if has_any && respects_locks(consistency) && is_listing(item) {
+        return Box::pin(await_all(server, replica)).await;
+    }
+    Ok(())
+}
+
+/// Waits for the transactions that now hold locks in a replica.
+pub(crate) async fn await_all(server: &Server, replica: &Replica) -> Result<(), ReplyError> {
+    Holders::all(replica)?.await_or_fail(server, replica).await
+}
+
+/// Waits for those that hold some keys. Each key, taken alone, can then be read even if it is locked again.
+pub(crate) async fn await_keys(
+    server: &Server,
+    replica: &Replica,
+    db: u32,
+    names: &[Bytes],
+) -> Result<(), ReplyError> {
+    let keys = Vec::from_iter(names.iter().map(|name| Key { db, name: name.clone() }));
+    Holders::of(replica, keys)?.await_or_fail(server, replica).await
+}
+
+/// The number of times that one read has waited at the local replica.
+#[derive(Default)]
+pub(crate) struct LocalWaits(u32);
+
+impl LocalWaits {
+    /// Waits after an item was refused as locked. Returns whether to try it again at this replica.
+    pub async fn for_item(&mut self, server: &Server, replica: &Replica, item: &Item) -> bool {
+        if self.0 == LOCAL_WAITS_MAX {
+            return false;
+        }
+        self.0 += 1;
+        let Ok(holders) = Holders::blocking(replica, item) else { return false };
+        let limit = server.config.now().shards.lock_wait_ms.duration().min(LOCAL_WAIT_MAX);
+        matches!(holders.await_end(server, replica, limit).await, Ok(true))
+    }
+}
+
+/// The transactions that a read waits for.
+#[derive(Default)]
+struct Holders {
+    /// The names of their intent rows.
+    intents: BTreeSet<Vec<u8>>,
+    /// The first locked key, if it is known.
+    key: Option<Key>,
+}
+
+impl Holders {
+    fn of(replica: &Replica, keys: Vec<Key>) -> Result<Self, ReplyError> {
+        let (store, mut holders) = (replica.current.load(), Self::default());
+        let view = store.view(0, LOG_TIME);
+        for key in keys {
+            if let Some(id) = holder(&view, key.db, &key.name)? {
+                holders.intents.insert(rows::name(rows::INTENTS, id));
+                holders.key.get_or_insert(key);
+            }
+        }
+        Ok(holders)
+    }
+
+    fn all(replica: &Replica) -> Result<Self, ReplyError> {
+        let (store, mut holders) = (replica.current.load(), Self::default());
+        let listed = store.view(0, LOG_TIME).for_each_system(rows::INTENTS, |name, _| {
+            holders.intents.insert(name.to_vec());
+            ControlFlow::Continue(())
+        });
+        damage::checked(&store, listed).map(|()| holders)
+    }
+
+    /// The holders of an item's keys, or all if it may have met a key that it does not name.
+    fn blocking(replica: &Replica, item: &Item) -> Result<Self, ReplyError> {
+        let named = Self::of(replica, keys_of(item))?;
+        let reads_unnamed = commands_of(item).any(|(it, _)| it.is_script() || it.name == "sort_ro");
+        if is_listing(item) || (named.intents.is_empty() && reads_unnamed) {
+            return Self::all(replica);
+        }
+        Ok(named)
+    }
+
+    fn have_ended(&mut self, replica: &Replica) -> bool {
+        let store = replica.current.load();
+        let view = store.view(0, LOG_TIME);
+        self.intents.retain(|name| !matches!(view.system(name), Ok(None)));
+        self.intents.is_empty()
+    }
+
+    /// Returns whether they have ended within `limit`.
+    async fn await_end(
+        mut self,
+        server: &Server,
+        replica: &Replica,
+        limit: Duration,
+    ) -> Result<bool, ReplyError> {
+        if self.intents.is_empty() {
+            return Ok(true);
+        }
+        let (begun, mut applied) = (now(), replica.consensus.watch_applied());
+        let deadline = tokio::time::Instant::now() + limit;
+        let ended = loop {
+            if self.have_ended(replica) {
+                break Ok(true);
+            }
+            match tokio::time::timeout_at(deadline, applied.changed()).await {
+                Ok(Ok(())) => {}
+                Ok(Err(_)) => break Err(unreadable(&ReadError::Stopped)),
+                Err(_) => break Ok(false),
+            }
+        };
+        let key = self.key.as_ref().map(|key| (key.db, &key.name[..]));
+        server.telemetry.note_lock_wait(key, now() - begun);
+        ended
+    }
+
+    async fn await_or_fail(self, server: &Server, replica: &Replica) -> Result<(), ReplyError> {
+        let limit = server.config.now().shards.lock_wait_ms.duration();
+        if self.await_end(server, replica, limit).await? {
+            return Ok(());
+        }
+        server.telemetry.counters.lock_timeouts.increment();
+        Err(errors::lock_timeout())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::log::v1::{Request, Watch};
+
+    use super::*;
+
+    #[test]
+    fn the_keys_of_a_multi_follow_select_and_include_watches() {
+        let request =
+            |line: &'static str| Request { args: line.split(' ').map(Bytes::from).collect() };
+        let item = Item {
+            db: 1,
+            transaction: true,
+            requests: ["GET a", "SELECT 2", "MGET b c"].map(request).into(),
+            watches: vec![Watch { db: 3, key: "w".into(), version: 0 }],
+            ..Item::default()
+        };
+        let expected = [(3, "w"), (1, "a"), (2, "b"), (2, "c")];
+        assert_eq!(keys_of(&item), expected.map(|(db, name)| Key { db, name: name.into() }));
+    }
+}
