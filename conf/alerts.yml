@@ -176,6 +176,21 @@ groups:
           summary: "Log time on {{ $labels.instance }} is ahead of the clocks, so keys with absolute expiry times expire early."
           mend: "Correct the clocks. Then wait for them to catch up, or restore a backup into a new cluster."
 
+      - alert: TalusLocksHeld
+        expr: talus_oldest_lock_age_seconds > 30
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A cross-shard transaction has held locks on {{ $labels.instance }} for over 30 seconds, so requests for its keys fail."
+          mend: "Find the shard without a quorum with `talus cluster shards`, and start its nodes."
+
+      - alert: TalusCommitMismatch
+        expr: increase(talus_cross_shard_mismatches_total[1h]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "A cross-shard commit on {{ $labels.instance }} differed from its prepared result."
+          mend: "Compare the replicas with `talus cluster digest`, and report this bug with the node's log."
+
       - alert: TalusCertificateExpires
         expr: talus_certificate_expiring == 1
         labels: {severity: warning}

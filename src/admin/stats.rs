@@ -68,6 +68,24 @@ pub struct NodeStats {
     pub storage: StorageStats,
     /// Raft log statistics.
     pub log: LogStats,
+    /// Locks of cross-shard transactions. Commits, retries and failures are in `counters`.
+    pub transactions: TransactionStats,
+}
+
+/// The locks of cross-shard transactions on a node.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct TransactionStats {
+    /// Prepared parts of transactions in the node's replicas.
+    pub intents: u64,
+    /// Number of keys that they have locked.
+    pub locked_keys: u64,
+    /// Age of the oldest part in milliseconds; 0 without any.
+    pub oldest_lock_age_ms: u64,
+    /// How long requests have waited for locks.
+    pub lock_wait: Latency,
+    /// The keys that requests wait for most often, with their waits per second.
+    pub contended_keys: Vec<HotKey>,
 }
 
 /// The latency of a stage or command.

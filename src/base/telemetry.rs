@@ -178,7 +178,7 @@ group! {
         cross_shard_resolutions,
         /// Commits whose replies differed from the prepared ones, which indicates a bug
         cross_shard_mismatches,
-        /// Requests that waited for a locked key
+        /// Times that a request waited for a cross-shard transaction
         lock_waits,
         /// Requests that failed after waiting for shards.lock_wait_ms
         lock_timeouts,
@@ -268,6 +268,12 @@ pub struct Metrics {
     pub hot_reads: HotKeys,
     /// Those that they write most often.
     pub hot_writes: HotKeys,
+    /// The keys whose locks requests wait for most often.
+    #[doc(hidden)]
+    pub contended_keys: HotKeys,
+    /// How long they wait.
+    #[doc(hidden)]
+    pub lock_wait: Histogram,
     /// The largest keys.
     pub big_keys: BigKeys,
     /// What has happened.
@@ -298,6 +304,8 @@ impl Metrics {
             spikes: Spikes::default(),
             hot_reads: HotKeys::default(),
             hot_writes: HotKeys::default(),
+            contended_keys: HotKeys::unsampled(),
+            lock_wait: Histogram::default(),
             big_keys: BigKeys::default(),
             history: History::default(),
             tracer: None,
@@ -336,6 +344,16 @@ impl Metrics {
         }
     }
 
+    /// Records a wait for a cross-shard transaction, with the database and name of the locked key if they are known.
+    #[doc(hidden)]
+    pub fn note_lock_wait(&self, key: Option<(u32, &[u8])>, waited: Duration) {
+        self.counters.lock_waits.increment();
+        self.lock_wait.record(waited);
+        if let Some((db, key)) = key {
+            self.contended_keys.note(db, key);
+        }
+    }
+
     /// A client was answered with the error `text`. Beyond so many kinds, new ones are counted together.
     /// As counters never fall, none is forgotten while the process runs.
     pub fn error(&self, text: &str) {
@@ -366,6 +384,7 @@ impl Metrics {
     pub fn end_second(&self) {
         self.hot_reads.end_second();
         self.hot_writes.end_second();
+        self.contended_keys.end_second();
         let mut aged = self.aged.lock();
         if aged[1].elapsed() >= RECENT {
             *aged = [aged[1], now()];
@@ -380,7 +399,7 @@ impl Metrics {
 
     fn histograms(&self) -> impl Iterator<Item = &Histogram> {
         let stages = self.write.all().chain(self.read.all()).map(|(_, _, times)| times);
-        stages.chain(self.commands.iter().map(|command| &command.time))
+        stages.chain([&self.lock_wait]).chain(self.commands.iter().map(|command| &command.time))
     }
 
     /// Takes a sample of the rates; to be called ten times a second.

@@ -14,7 +14,7 @@ use storage::{DbStats, EngineStats, Level, Stats};
 
 use super::shards::Route;
 use super::shards::tolerance::{Tolerance, reachable};
-use super::{Allocator, Replica, Server};
+use super::{Allocator, LockStats, Replica, Server};
 use crate::node_commands::process;
 use talus_backup::Known;
 use talus_base::clock::wall_clock_ms;
@@ -36,6 +36,7 @@ struct Node<'a> {
     backups: Known,
     shards: Vec<Shard>,
     tolerance: Tolerance,
+    locks: LockStats,
 }
 
 /// A shard with data that has a replica here.
@@ -201,6 +202,15 @@ const ROWS: &[Row] = rows! { node:
     /// Last index removed from the shard's log
     Gauge shard_purged_index["shard"] = node.by_shard(|it| it.status.purged);
 
+    /// Prepared parts of cross-shard transactions in this node's replicas
+    Gauge cross_shard_intents = node.locks.intents;
+    /// Keys that cross-shard transactions have locked in this node's replicas
+    Gauge locked_keys = node.locks.locked_keys;
+    /// Age of the oldest prepared part of a cross-shard transaction on this node; 0 without any
+    Gauge oldest_lock_age_seconds = seconds(0, node.locks.oldest_ms);
+    /// Rate of lock waits for the most contended keys on this node
+    Gauge contended_key_waits_per_second["rank"] = hot(&node.server.telemetry.contended_keys);
+
     /// Entries appended to the log
     Counter log_entries_appended = node.log.entries;
     /// Bytes written and synced to the Raft log
@@ -312,6 +322,7 @@ impl Server {
         let status = replica.consensus.status();
         let node = Node {
             server: self,
+            locks: self.lock_stats(),
             tolerance: Tolerance::with(self, &status, &reachable(&self.shards.load())),
             status,
             log: replica.wal.stats(),

@@ -138,6 +138,18 @@ tests:
       - {eval_time: 7m, expr: *LogTimeAhead, exp_samples: [{value: 1}]}
   - interval: 1m
     input_series:
+      - {series: 'talus_oldest_lock_age_seconds{job="talus", instance="a"}', values: 1x4 60+60x20}
+    promql_expr_test:
+      - {eval_time: 4m, expr: &LocksHeld 'count(ALERTS{alertname="TalusLocksHeld", alertstate="firing"})'}
+      - {eval_time: 7m, expr: *LocksHeld, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'talus_cross_shard_mismatches_total{job="talus", instance="a"}', values: 0x4 1x20}
+    promql_expr_test:
+      - {eval_time: 4m, expr: &CommitMismatch 'count(ALERTS{alertname="TalusCommitMismatch", alertstate="firing"})'}
+      - {eval_time: 7m, expr: *CommitMismatch, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
       - {series: 'talus_certificate_expiring{job="talus", instance="a"}', values: 0x4 1x20}
     promql_expr_test:
       - {eval_time: 3m, expr: &CertificateExpires 'count(ALERTS{alertname="TalusCertificateExpires", alertstate="firing"})'}

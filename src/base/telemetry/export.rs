@@ -87,7 +87,14 @@ impl Metrics {
             counts("commands_failed", &["command"], "Commands answered with an error", failed),
             counts("errors", &["kind"], "Error replies by prefix", errors),
         ];
-        self.counters.all().map(counter).chain(labelled).collect()
+        let lock_wait = Family {
+            name: "lock_wait_seconds",
+            kind: MetricType::Histogram,
+            help: "Duration of waits for cross-shard transactions",
+            labels: &[],
+            series: vec![Series(Vec::new(), Value::Times(self.lock_wait.snapshot().into()))],
+        };
+        self.counters.all().map(counter).chain(labelled).chain([lock_wait]).collect()
     }
 }
 

@@ -61,6 +61,7 @@ pub struct Hot {
 pub struct HotKeys {
     places: Mutex<Vec<Place>>,
     ranking: Mutex<Vec<Hot>>,
+    is_unsampled: bool,
 }
 
 #[derive(Debug, Default)]
@@ -76,6 +77,11 @@ struct Place {
 }
 
 impl HotKeys {
+    /// A ranking of rare events, of which each is noted.
+    pub(super) fn unsampled() -> Self {
+        Self { is_unsampled: true, ..Self::default() }
+    }
+
     /// Takes note of a key of a sample.
     pub fn note(&self, db: u32, key: &[u8]) {
         let hash = xxh3_64_with_seed(key, db.into());
@@ -103,7 +109,11 @@ impl HotKeys {
         for Place { weight, own_weight, db, key, .. } in self.places.lock().iter_mut() {
             if *own_weight >= WEIGHT_MIN {
                 // At a steady rate a key loses as much weight in a second as it gains.
-                let per_second = (*own_weight * (1.0 - KEPT) * ONE_IN).round();
+                let noted = *own_weight * (1.0 - KEPT);
+                let per_second = match self.is_unsampled {
+                    true => (noted * 10.0).round() / 10.0,
+                    false => (noted * ONE_IN).round(),
+                };
                 ranking.push(Hot { db: *db, key: key.clone(), per_second });
             }
             *weight *= KEPT;
@@ -146,6 +156,16 @@ mod tests {
         }
         (0..60).for_each(|_| second(&hot, cold));
         assert_eq!(hot.ranking(), []);
+    }
+
+    #[test]
+    fn unsampled_rates_are_not_scaled() {
+        let hot = HotKeys::unsampled();
+        for _ in 0..100 {
+            (0..3).for_each(|_| hot.note(2, b"key"));
+            hot.end_second();
+        }
+        assert_eq!(hot.ranking(), [Hot { db: 2, key: "key".into(), per_second: 3.0 }]);
     }
 
     #[test]

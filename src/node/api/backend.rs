@@ -96,6 +96,8 @@ pub(crate) struct Report {
 /// What this node says about itself; the digest is taken when its state is at `digest_at`.
 pub(crate) async fn report(server: &Arc<Server>, replica: &Arc<Replica>, digest_at: u64) -> Report {
     let status = replica.consensus.status();
+    let mut warnings = crate::maintenance::events::warnings(&replica.consensus);
+    warnings.extend(server.transaction_warnings());
     let mut report = Report {
         node: status.node,
         cluster: replica.identity.cluster().to_string(),
@@ -108,7 +110,7 @@ pub(crate) async fn report(server: &Arc<Server>, replica: &Arc<Replica>, digest_
         disk_bytes: replica.disk_bytes(),
         version: env!("CARGO_PKG_VERSION").into(),
         busy: busy(server),
-        warnings: crate::maintenance::events::warnings(&replica.consensus),
+        warnings,
         requires_password: Some(server.requires_password()),
         level: feature_level(),
         level_max: server.config.now().node.feature_level_max,

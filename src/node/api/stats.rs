@@ -15,7 +15,7 @@ use super::service::is_older;
 use talus_admin::backend::Reader;
 use talus_admin::stats::{
     BigKey, Event, HotKey, Latency, LevelStats, LogStats, MemberStats, Missing, NodeStats, Stats,
-    StorageStats, Times,
+    StorageStats, Times, TransactionStats,
 };
 use talus_base::telemetry::big_keys::Big;
 use talus_base::telemetry::histogram::Snapshot;
@@ -59,6 +59,7 @@ async fn may_list_keys(server: &Server, reader: &Reader) -> bool {
 
 fn hide_keys(stats: &mut NodeStats) {
     stats.hot_reads.iter_mut().chain(&mut stats.hot_writes).for_each(|hot| hot.key = None);
+    stats.transactions.contended_keys.iter_mut().for_each(|hot| hot.key = None);
     stats.big_keys.iter_mut().for_each(|big| big.key = None);
 }
 
@@ -71,6 +72,7 @@ pub(crate) fn own(server: &Server) -> NodeStats {
         recent: times(&histogram.recent(), metrics.recent_time()),
     };
     let commands = metrics.commands.iter().map(|command| latency(command.name, &command.time));
+    let locks = server.lock_stats();
     NodeStats {
         uptime_ms: uptime.as_millis() as u64,
         counters: metrics.counters.all().map(|(name, _, it)| (name.into(), it.get())).collect(),
@@ -82,6 +84,13 @@ pub(crate) fn own(server: &Server) -> NodeStats {
         big_keys: metrics.big_keys.ranking().iter().map(|(_, key)| big(key)).collect(),
         storage: storage(server),
         log: log(server),
+        transactions: TransactionStats {
+            intents: locks.intents,
+            locked_keys: locks.locked_keys,
+            oldest_lock_age_ms: locks.oldest_ms,
+            lock_wait: latency("lock_wait", &metrics.lock_wait),
+            contended_keys: hot(&metrics.contended_keys),
+        },
     }
 }
 

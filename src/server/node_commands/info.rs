@@ -20,6 +20,7 @@ mod server;
 mod shards;
 mod stats;
 mod talus;
+mod transactions;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -96,6 +97,7 @@ const SECTIONS: &[Section] = &[
     section("keytypes", "Keytypes", Shown::ByDefault, keyspace::types),
     section("raft", "Raft", Shown::ByDefault, raft::fields),
     section("shards", "Shards", Shown::OnDemand, shards::fields),
+    section("transactions", "Transactions", Shown::OnDemand, transactions::fields),
     section("talus", "Talus", Shown::ByDefault, talus::fields),
     section("hotkeys", "Hotkeys", Shown::OnDemand, keys::hot),
     section("bigkeys", "Bigkeys", Shown::OnDemand, keys::big),

@@ -17,6 +17,7 @@ use talus_base::telemetry::Metrics;
 use talus_commands::acl::{Caller, Users};
 use talus_replication::keyspace::flushes::ScriptFlush;
 use talus_replication::keyspace::{Attempt, Observer};
+use talus_replication::transaction::TxnId;
 
 /// They are there before the first entry is applied, and outlive a change of cluster.
 pub struct Observers {
@@ -29,7 +30,7 @@ pub struct Observers {
     pub(crate) tracking: Tracking,
     pub(crate) events: Events,
     pub(crate) monitors: Monitors,
-    telemetry: Arc<Metrics>,
+    pub(crate) telemetry: Arc<Metrics>,
 }
 
 impl Observers {
@@ -96,6 +97,10 @@ impl Observer for Observers {
         if (flush.origin.node, flush.origin.incarnation) == *self.own_origin.lock() {
             self.audit.keep_script(flush);
         }
+    }
+
+    fn commit_differed(&self, _id: TxnId) {
+        self.telemetry.counters.cross_shard_mismatches.increment();
     }
 
     fn wants_fields(&self) -> bool {

@@ -44,6 +44,7 @@ function largest(all) {
 
 function page(nodes) {
   const [reads, writes] = ["hot_reads", "hot_writes"].map((list) => nodes.flatMap((node) => node[list]));
+  const contended = nodes.flatMap((node) => node.transactions.contended_keys);
   const big = largest(nodes.flatMap((node) => node.big_keys));
   const prefix = ({ key }) => key.slice(0, key.indexOf(":") + 1);
   const prefixes = hottest(
@@ -52,7 +53,7 @@ function page(nodes) {
   );
   const size = (it) => (it.unit === "bytes" ? bytes(it.size) : `${count(it.size)} ${it.unit}`);
   return [
-    [...reads, ...writes, ...big].some((it) => it.key == null) &&
+    [...reads, ...writes, ...contended, ...big].some((it) => it.key == null) &&
       note("Key names are shown only to users with read access to all keys."),
     columns(
       hot(
@@ -77,6 +78,11 @@ function page(nodes) {
       ),
       hot("Hot keys by prefix", prefixes, [["Prefix", (it) => code(prefix(it)), "data"], KEY_COLUMNS[1]]),
     ),
+    contended.length > 0 &&
+      hot(
+        "Most lock waits",
+        hottest(contended, (it) => it.key),
+      ),
   ];
 }
 

@@ -2,17 +2,21 @@
 
 use super::{Facts, Field, field};
 use talus_base::telemetry::big_keys::Big;
-use talus_base::telemetry::hot_keys::Hot;
+use talus_base::telemetry::hot_keys::{Hot, HotKeys};
 use talus_base::telemetry::shown;
 
 pub(super) fn hot(facts: &Facts<'_>) -> Vec<Field> {
     let metrics = &facts.server.telemetry;
+    let mut fields = ranking(facts, "hot_read", &metrics.hot_reads);
+    fields.extend(ranking(facts, "hot_write", &metrics.hot_writes));
+    fields
+}
+
+pub(super) fn ranking(facts: &Facts<'_>, prefix: &str, keys: &HotKeys) -> Vec<Field> {
     let mut fields = Vec::new();
-    for (kind, keys) in [("read", &metrics.hot_reads), ("write", &metrics.hot_writes)] {
-        for (rank, Hot { db, key, per_second }) in (1..).zip(keys.ranking()) {
-            let line = format!("db={db},per_second={per_second}{}", name(facts, &key));
-            fields.push(field(format!("hot_{kind}_{rank}"), line));
-        }
+    for (rank, Hot { db, key, per_second }) in (1..).zip(keys.ranking()) {
+        let line = format!("db={db},per_second={per_second}{}", name(facts, &key));
+        fields.push(field(format!("{prefix}_{rank}"), line));
     }
     fields
 }
