@@ -22,6 +22,11 @@ use crate::power;
 pub const LISTS: [&str; 4] = ["a", "b", "c", "d"];
 /// Those of the lists that are extended from what was read, too. Few, so that clients meet there.
 const GUARDED: [&str; 1] = ["a"];
+/// The history's name for the elements of [`READY`] followed by those of [`INBOX`]. LMOVE must not change it.
+pub const QUEUE: &str = "queue";
+/// Redis lists that a split separates.
+pub const INBOX: &str = "{a}inbox";
+pub const READY: &str = "{b}ready";
 /// Counters.
 pub const COUNTERS: [&str; 2] = ["m", "n"];
 /// Registers.
@@ -46,7 +51,10 @@ impl Client {
     /// Writes and reads until it is told to stop, or its node dies.
     pub async fn run(mut self) {
         while !self.history.lock().is_over() {
-            match self.rng.random_range(0..10) {
+            let choices = self.choices();
+            match self.rng.random_range(0..choices) {
+                10 => self.read_all().await,
+                11 => self.advance_queue().await,
                 0..=4 => self.write(1).await,
                 5 => self.write(2).await,
                 _ => self.read().await,
@@ -54,6 +62,33 @@ impl Client {
             let pause = self.rng.random_range(0..=self.pause_ms);
             sleep(Duration::from_millis(pause)).await;
         }
+    }
+
+    /// Runs with shards have two more kinds of operations, and two more kinds of writes.
+    fn choices(&self) -> i32 {
+        if self.parts.boot.common.requests.is_some() { 12 } else { 10 }
+    }
+
+    /// Reads the lists of all shards in one transaction.
+    async fn read_all(&mut self) {
+        let begun = note!("client of {} reads all lists", self.parts.boot.node);
+        let mut reads = Vec::from(LISTS.map(|key| request(&["GET", key])));
+        reads.extend([READY, INBOX].map(|key| request(&["LRANGE", key, "0", "-1"])));
+        let reply = self.parts.shards.write(&[transaction(vec![], reads)], None).await.remove(0);
+        if let Reply::Array(replies) = reply
+            && power::is_on()
+        {
+            let mut texts = replies.into_iter().map(text);
+            let mut lists = Vec::from_iter(LISTS.map(String::from).into_iter().zip(&mut texts));
+            lists.push((QUEUE.to_owned(), texts.collect()));
+            self.history.lock().saw_lists(begun, &lists);
+        }
+    }
+
+    async fn advance_queue(&mut self) {
+        let item = single(request(&["LMOVE", INBOX, READY, "LEFT", "RIGHT"]));
+        let replies = self.parts.shards.write(&[item], None).await;
+        note!("client of {} moved {replies:?}", self.parts.boot.node);
     }
 
     /// Sends a pipeline of `count` writes, which may belong to different shards.
@@ -78,7 +113,10 @@ impl Client {
             && self.parts.shards.system.level() >= talus_commands::COMPATIBILITY_LEVEL;
         if ends_entry {
             let mut runaway = request(&["EVAL", "return ('x'):rep(1e7)", "1"]);
-            runaway.args.push(items[0].requests[0].args[1].clone());
+            // A key of the same slot that is never locked: a cross-shard script would need a second thread.
+            let key = &items[0].requests[0].args[1][..];
+            let tag = if key == INBOX.as_bytes() { &b"a"[..] } else { key };
+            runaway.args.push([&b"{"[..], tag, &b"}"[..]].concat().into());
             items.insert(0, single(runaway));
         }
         let mut answers = self.parts.shards.write(&items, None).await;
@@ -99,9 +137,13 @@ impl Client {
 
     fn action(&mut self) -> Action {
         let any = |rng: &mut StdRng, keys: &[&str]| (*keys.choose(rng).expect("some")).to_owned();
-        match self.rng.random_range(0..10) {
+        let choices = self.choices();
+        match self.rng.random_range(0..choices) {
+            10 => Action::Enqueue(QUEUE.into()),
+            // `b` is its first key, so its lock order is the opposite of that of the pair.
+            11 => Action::Extend(vec!["b".into(), "a".into()]),
             0..=2 => Action::Append(vec![any(&mut self.rng, &LISTS)]),
-            8..=9 => Action::Extend(any(&mut self.rng, &GUARDED)),
+            8..=9 => Action::Extend(vec![any(&mut self.rng, &GUARDED)]),
             3..=4 => {
                 let pair = self.rng.random_range(0..LISTS.len() / 2);
                 Action::Append(
@@ -121,7 +163,13 @@ impl Client {
                 let each = keys.iter().map(|key| request(&["APPEND", key, &element]));
                 Item { transaction: keys.len() > 1, ..transaction(vec![], each.collect()) }
             }
-            Action::Extend(key) => self.extension(key, &element).await?,
+            Action::Extend(keys) => {
+                let mut item = self.extension(&keys[0], &element).await?;
+                item.requests
+                    .extend(keys[1..].iter().map(|key| request(&["APPEND", key, &element])));
+                item
+            }
+            Action::Enqueue(_) => single(request(&["RPUSH", INBOX, &element])),
             Action::Count(key) => single(request(&["INCR", key])),
             Action::Set(key) => single(request(&["SET", key, &number])),
         })
@@ -172,7 +220,10 @@ fn has(store: &Store, key: &str) -> bool {
 pub fn look(history: &mut History, store: &Store, begun: u64) {
     let (view, is_here) = (store.view(0, 0), |key: &&str| has(store, key));
     let text = |key| get(&view, key).unwrap_or_default();
-    let lists = LISTS.into_iter().filter(is_here).map(|key| (key.to_owned(), text(key)));
+    // A real read waits for a locked key.
+    let is_free = |key: &&str| view.lock_holder(0, key.as_bytes()).expect("in memory").is_none();
+    let lists =
+        LISTS.into_iter().filter(is_here).filter(is_free).map(|key| (key.to_owned(), text(key)));
     history.saw_lists(begun, &Vec::from_iter(lists));
     for key in COUNTERS.into_iter().filter(is_here) {
         history.saw_counter(begun, key, text(key).parse().unwrap_or(0));
@@ -190,8 +241,9 @@ pub fn check_counts(history: &History, store: &Store) {
         let number = get(&view, key).map_or(0, |text| text.parse().expect("a number"));
         history.check_counter(key, number);
     }
-    let keys = LISTS.into_iter().chain(COUNTERS).chain(REGISTERS).filter(is_here);
-    let found = keys.filter_map(|key| get(&view, key)).count() as u64;
+    let keys = LISTS.into_iter().chain(COUNTERS).chain(REGISTERS).chain([INBOX, READY]);
+    let exists = |key: &&str| answer(&view, &["EXISTS", *key]) == Reply::Integer(1);
+    let found = keys.filter(is_here).filter(exists).count() as u64;
     assert_eq!(view.key_count(), found, "keys in {:?}", store.slots());
 }
 
@@ -221,10 +273,21 @@ fn numbers(reply: Reply) -> Result<Vec<u64>, String> {
 }
 
 fn get(view: &View<'_>, key: &str) -> Option<String> {
-    let request = [Bytes::from_static(b"GET"), Bytes::copy_from_slice(key.as_bytes())];
-    match talus_commands::read(view, &request, 0) {
-        Ok(Reply::Bulk(value)) => Some(String::from_utf8_lossy(&value).into_owned()),
-        Ok(Reply::Null) => None,
-        other => panic!("GET {key} answers {other:?}"),
+    Some(answer(view, &["GET", key])).filter(|reply| *reply != Reply::Null).map(text)
+}
+
+/// The reply to a read.
+pub fn answer(view: &View<'_>, words: &[&str]) -> Reply {
+    let reply = talus_commands::read(view, &request(words).args, 0);
+    reply.unwrap_or_else(|error| panic!("{words:?} answers {error:?}"))
+}
+
+/// Concatenates the strings of a reply.
+pub fn text(reply: Reply) -> String {
+    match reply {
+        Reply::Bulk(value) => String::from_utf8_lossy(&value).into_owned(),
+        Reply::Array(replies) => replies.into_iter().map(text).collect(),
+        Reply::Null => String::new(),
+        other => panic!("a read answers {other:?}"),
     }
 }

@@ -30,8 +30,10 @@ pub enum Action {
     /// Its element at the end of lists, in one transaction.
     Append(Vec<String>),
     /// Its element at the end of a list that was read before, which is set as a whole unless it
-    /// was changed meanwhile.
-    Extend(String),
+    /// was changed meanwhile. The same transaction appends the element to any further lists.
+    Extend(Vec<String>),
+    /// Its element at the end of the queue. The reply does not give its position.
+    Enqueue(String),
     /// One more.
     Count(String),
     /// Its number as the value.
@@ -42,8 +44,8 @@ impl Action {
     /// Where its element is to be.
     fn lists(&self) -> &[String] {
         match self {
-            Self::Append(keys) => keys,
-            Self::Extend(key) => std::slice::from_ref(key),
+            Self::Append(keys) | Self::Extend(keys) => keys,
+            Self::Enqueue(key) => std::slice::from_ref(key),
             _ => &[],
         }
     }
@@ -148,7 +150,7 @@ impl History {
                 self.grows(&key, number.saturating_sub(1), begun, begun);
                 self.grows(&key, number, begun, ended);
             }
-            Action::Set(_) => {}
+            Action::Set(_) | Action::Enqueue(_) => {}
         }
     }
 

@@ -13,6 +13,7 @@
 //! * `world`: a run. `faults`: what happens in it. `clients`: who uses it meanwhile.
 //! * `shards`: the runs in which the cluster splits, and replicas move. `operator`: submits those requests.
 //! * `laws`, `history`: what must hold, at every step and for every client. `journal`: the trace.
+//! * `transactions`: what must hold across shards at the end.
 
 mod clients;
 #[path = "../../../raft/tests/log_disk/disk.rs"]
@@ -30,6 +31,7 @@ mod operator;
 mod parts;
 mod power;
 mod shards;
+mod transactions;
 mod watched;
 mod world;
 

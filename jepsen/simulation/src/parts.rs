@@ -35,6 +35,7 @@ use talus_replication::router::{
 use talus_replication::threads::Threads;
 use talus_server::shards::Jobs;
 use talus_server::shards::map::Map;
+use talus_server::shards::transactions::resolve_regularly;
 use talus_server::{Observers, Replica, Shards};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
@@ -104,6 +105,8 @@ impl Boot {
         let parts = Arc::new(Parts { boot: self, shards, roster });
         parts.serve(&host.service);
         if let Some(requests) = &parts.boot.common.requests {
+            let shards = Arc::clone(&parts.shards);
+            tokio::spawn(resolve_regularly(move || Arc::clone(&shards)));
             tokio::spawn(lead::run(Arc::clone(&parts)));
             tokio::spawn(planner::run(Arc::clone(&parts)));
             tokio::spawn(quiesce(Arc::clone(&parts.shards)));

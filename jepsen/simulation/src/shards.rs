@@ -35,7 +35,7 @@ pub const FAULTS: [Fault; 5] = [
 ];
 
 /// Where shards may begin. Each has keys: some at its first slot, some at its last. The first split
-/// parts the lists `a` and `b`, so that their transactions are refused; `c` and `d` stay together.
+/// parts the lists `a` and `b`, so that their transactions span shards; `c` and `d` stay together.
 const FIRSTS: [u16; 4] = [0, 7365, 12222, 15496];
 
 /// Whether a seed is such a run: from a million on, every other hundred is.
@@ -106,7 +106,7 @@ impl World {
         }
     }
 
-    fn requests(&self) -> MutexGuard<'_, Requests> {
+    pub fn requests(&self) -> MutexGuard<'_, Requests> {
         self.common.requests.as_ref().expect("a run with shards").lock()
     }
 

@@ -1,7 +1,7 @@
 //! A run: a cluster, its clients, what happens to it, and the end, when everything is mended and
 //! must come to rest in one state.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
@@ -14,6 +14,7 @@ use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 use talus_base::config::{Live, Loaded};
+use talus_base::telemetry::Metrics;
 use talus_server::Replica;
 use tempfile::TempDir;
 
@@ -46,8 +47,8 @@ pub struct World {
     plan: Plan,
     pub common: Common,
     history: SharedHistory,
-    /// The lives of nodes whose clients were started.
-    served: BTreeSet<(NodeId, u64)>,
+    /// The metrics of each start of each node. Its clients start when it is added.
+    pub served: BTreeMap<(NodeId, u64), Arc<Metrics>>,
     /// Nothing fails any more, and who is off starts.
     is_mended: bool,
     dir: TempDir,
@@ -113,6 +114,9 @@ fn common(seed: u64, rng: &mut StdRng, network: &Network) -> Common {
     let requests = shards::are_in(seed).then(Arc::default);
     let mut settings = Loaded::default();
     settings.config.raft.log_keep_bytes.0 = options.log_bytes_kept;
+    settings.config.shards.lock_wait_ms.0 = 1_500;
+    // The shortest timeout makes resolvers race with live coordinators.
+    settings.config.shards.transaction_timeout_ms.0 = [20, 300, 2_000][(seed % 3) as usize];
     Common { network, laws, requests, live: Live::new(settings), options, wal, sync_us, installs }
 }
 
@@ -134,7 +138,7 @@ impl World {
             plan,
             common,
             history: SharedHistory::default(),
-            served: BTreeSet::new(),
+            served: BTreeMap::new(),
             is_mended: false,
             dir: directory(),
         };
@@ -181,6 +185,9 @@ impl World {
         self.run_until(Instant::now() + PATIENCE);
         self.until(REST_MAX, "to do what is planned", Self::has_done_its_plan);
         self.come_to_rest();
+        self.until(REST_MAX, "to finish its transactions", |world| {
+            !world.has_transactions() && world.has_done_its_plan()
+        });
         self.check_end();
     }
 
@@ -244,12 +251,11 @@ impl World {
     }
 
     fn start_clients(&mut self) {
-        if self.history.lock().is_over() {
-            return;
-        }
         for node in self.nodes.values() {
             let Some(parts) = node.parts() else { continue };
-            if !self.served.insert((node.id, parts.boot.life)) {
+            let metrics = Arc::clone(&parts.boot.telemetry);
+            let is_known = self.served.insert((node.id, parts.boot.life), metrics).is_some();
+            if is_known || self.history.lock().is_over() {
                 continue;
             }
             for _ in 0..self.plan.clients {
@@ -350,6 +356,9 @@ impl World {
             clients::look(&mut history, &store, begun);
             clients::check_counts(&history, &store);
         }
+        if self.common.requests.is_some() {
+            self.check_transactions(&mut self.history.lock(), begun);
+        }
     }
 
     /// One line about it.
@@ -359,7 +368,7 @@ impl World {
         let laws = &self.common.laws;
         format!(
             "hash {hash:016x} events {events} ms {} entries {} elections {} installs {} \
-             shards {} arrivals {} deletions {} \
+             shards {} arrivals {} deletions {} transactions {} \
              writes {done} refused {refused} unknown {unknown} reads {reads} amid {:?} faults {:?}",
             journal::elapsed_ms(),
             laws.sum(Laws::entries),
@@ -368,6 +377,7 @@ impl World {
             laws.sum(|_| 1),
             laws.sum(Laws::arrivals),
             laws.sum(Laws::deletions),
+            self.cross_shard_commits(),
             self.amid,
             self.faults
         )

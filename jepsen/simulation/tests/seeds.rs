@@ -36,7 +36,9 @@ fn seeds_with_shards_hold() {
         assert!(said.contains(amid), "no power has failed amid {amid}");
     }
     // The count of shards includes the system shard.
-    for (figure, least) in [(" shards ", 3), (" arrivals ", 1), (" deletions ", 1)] {
+    for (figure, least) in
+        [(" shards ", 3), (" arrivals ", 1), (" deletions ", 1), (" transactions ", 10)]
+    {
         let value = |run: &str| run.split_once(figure)?.1.split(' ').next()?.parse::<u32>().ok();
         assert!(said.lines().filter_map(value).max() >= Some(least), "too few{figure}in every run");
     }
