@@ -188,6 +188,8 @@ enum Which {
     Shards,
     /// Kills, power loss, partitions and snapshots with --large-data
     LargeData,
+    /// Transactions without hash tags, under every fault
+    CrossShard,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -405,7 +407,7 @@ fn test_self() -> Verdict {
 
 fn list() -> Verdict {
     let mut lines = vec!["workloads".to_owned()];
-    lines.extend(ROWS.iter().map(|row| format!("  {:10} {}", row.name, row.about)));
+    lines.extend(ROWS.iter().map(|row| format!("  {:14} {}", row.name, row.about)));
     lines.extend(listed_faults());
     lines.push("targets".to_owned());
     lines.extend(listed_targets());
@@ -490,6 +492,7 @@ fn play_suite(args: &Suite, stop: &AtomicBool) -> Result<Verdict, String> {
     let (jobs, tested) = match args.which {
         Which::Smoke => (suite::SMOKE.to_vec(), test_self()),
         Which::LargeData => (run::large_data::SUITE.to_vec(), Verdict::Valid),
+        Which::CrossShard => (run::cross_shard::suite(), Verdict::Valid),
         Which::Shards => (suite::SHARDS.to_vec(), Verdict::Valid),
         // A target that is asked for is what shall be tested, and no control.
         Which::Full if !base.is_talus() => (suite::full(), Verdict::Valid),

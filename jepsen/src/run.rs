@@ -15,6 +15,8 @@ pub mod again;
 pub mod clients;
 pub mod command;
 mod config;
+#[doc(hidden)]
+pub mod cross_shard;
 pub mod finals;
 #[doc(hidden)]
 pub mod large_data;

@@ -233,6 +233,41 @@ pub const ROWS: &[Row] = &[
         make: || Box::new(verify::Verify::default()),
         judges: |history, patience| vec![elle::check(history, patience), check_ttl::check(history)],
     },
+    Row {
+        name: "append-cross",
+        about: "append without hash tags, mixed with single commands",
+        on_etcd: false,
+        make: || Box::new(append::Append::cross_shard()),
+        judges: |history, patience| vec![elle::check(history, patience)],
+    },
+    Row {
+        name: "lua-cross",
+        about: "append-cross as scripts, of which some declare only their first key",
+        on_etcd: false,
+        make: || Box::new(append::Append::cross_shard_scripts()),
+        judges: |history, patience| vec![elle::check(history, patience)],
+    },
+    Row {
+        name: "bank-cross",
+        about: "bank without hash tags",
+        on_etcd: false,
+        make: || Box::new(bank::CrossShardBank),
+        judges: |history, _| vec![check_bank::check(history, bank::TOTAL)],
+    },
+    Row {
+        name: "queue-cross",
+        about: "a queue in two lists without hash tags, with LMOVE and LMPOP",
+        on_etcd: false,
+        make: || Box::new(queue::CrossShardQueue(queue::Queue::default())),
+        judges: |history, _| vec![check_queue::check(history)],
+    },
+    Row {
+        name: "blocking-cross",
+        about: "queue-cross, with BLPOP on both lists",
+        on_etcd: false,
+        make: || Box::new(queue::CrossShardQueue(queue::Queue::blocking())),
+        judges: |history, _| vec![check_queue::check(history)],
+    },
 ];
 
 impl Row {
@@ -245,6 +280,11 @@ impl Row {
     pub fn needs_one_shard(&self) -> Option<&'static str> {
         (self.name == "watch")
             .then_some("its checker needs the total order of an unsharded change feed")
+    }
+
+    /// Whether its requests span shards, which needs feature level 5.
+    pub(crate) fn spans_shards(&self) -> bool {
+        self.name.ends_with("-cross")
     }
 
     /// Everything that can be said of a history of this workload from the history alone.
@@ -284,9 +324,10 @@ impl Row {
     #[cfg(test)]
     pub(crate) fn inferred_name(&self) -> &'static str {
         match self.name {
-            "single" | "append-lua" => "append",
+            "single" | "append-lua" | "append-cross" | "lua-cross" => "append",
+            "bank-cross" => "bank",
             "lock-lua" => "lock",
-            "blocking" => "queue",
+            "blocking" | "queue-cross" | "blocking-cross" => "queue",
             "lease" | "session" | "bounded" | "retries" => "counter",
             name => name,
         }

@@ -190,7 +190,9 @@ impl Config {
     pub fn options(&self) -> Options {
         let needs = nemesis::requires(&self.nemeses);
         let suspends = self.shards > 1 && self.seed.is_multiple_of(2) && self.previous.is_none();
-        let usual = SETTINGS.iter().chain(suspends.then_some(&SUSPENSION));
+        let spans = self.workload.spans_shards() && (self.shards > 1 || self.has("split"));
+        let timeouts = super::cross_shard::SETTINGS.iter().filter(|_| spans);
+        let usual = SETTINGS.iter().chain(suspends.then_some(&SUSPENSION)).chain(timeouts);
         let usual = usual.map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
         let usual = usual.chain(self.tls.iter().flat_map(|tls| tls.settings(&self.nodes_dir())));
         // What comes last counts: what a fault needs, and above all what was asked for.

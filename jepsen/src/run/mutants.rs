@@ -3,7 +3,7 @@
 //! A build of the server with its mutants in it reads which one to be from `TALUS_MUTANT`. The
 //! table pairs each bug with the workload and the faults under which it must show, and with the
 //! checkers that stand for it: whatever else finds fault with such a run may find it with a server
-//! that has no bug.
+//! that has no bug. `tests/mutants/tests.txt` lists the bugs that tests catch.
 
 use super::suite::{self, Job, Line, job};
 use super::{Config, Outcome, account};
@@ -239,6 +239,66 @@ pub const MUTANTS: &[Mutant] = &[
         "a recovery neither expels nor removes the lost nodes",
         job("set", &["recover"], 5, 30).sharded(),
         &["set", "replies"],
+    ),
+    mutant(
+        "prepare-ignores-locks",
+        "a transaction takes a key that another one has locked",
+        job("bank-cross", &["delay"], 3, 30).sharded(),
+        &["bank"],
+    ),
+    mutant(
+        "write-ignores-locks",
+        "a single-shard write changes a locked key",
+        job("append-cross", &["delay"], 3, 30).sharded(),
+        &["elle"],
+    ),
+    mutant(
+        "read-ignores-locks",
+        "a linearizable read does not wait for a lock",
+        job("append-cross", &["delay", "kill"], 3, 60).sharded(),
+        &["elle"],
+    ),
+    mutant(
+        "decide-without-all-votes",
+        "a coordinator commits although a participant has refused its part",
+        job("bank-cross", &["delay"], 3, 30).sharded(),
+        &["bank", "replies"],
+    ),
+    mutant(
+        "unlock-on-timeout",
+        "a participant aborts an old intent without asking the primary",
+        job("append-cross", &["delay", "kill", "pause"], 3, 90).sharded(),
+        &["elle"],
+    ),
+    mutant(
+        "abort-after-decide",
+        "a coordinator aborts the participants when the decision is unknown",
+        job("append-cross", &["delay", "partition"], 3, 120).sharded(),
+        &["elle"],
+    ),
+    mutant(
+        "lost-decision-retried",
+        "a coordinator retries a request whose decision is unknown",
+        job("append-cross", &["delay", "partition"], 3, 120).sharded(),
+        &["elle"],
+    ),
+    mutant(
+        "record-forgotten-early",
+        "a commit record is deleted before all participants have committed",
+        job("append-cross", &["delay", "kill", "partition"], 3, 120).sharded(),
+        &["elle"],
+    ),
+    mutant(
+        "intents-never-resolved",
+        "the locks of a dead coordinator are never released",
+        job("bank-cross", &["delay", "kill"], 3, 40).sharded(),
+        &["availability"],
+    ),
+    mutant(
+        "split-under-locks",
+        "a shard splits while it has intents",
+        job("append-cross", &["delay", "split"], 3, 60).sharded(),
+        &["elle", "crashes"],
     ),
 ];
 

@@ -82,6 +82,7 @@ pub const SMOKE: &[Job] = &[
     job("append-lua", &["failover"], 3, 12),
     job("append", &["split"], 4, 12).sharded(),
     job("register", &["shard-move", "kill"], 4, 25).sharded(),
+    job("append-cross", &["failover"], 3, 20).sharded(),
 ];
 
 /// Some two hours with the controls.
@@ -567,7 +568,8 @@ pub(super) mod tests {
     #[test]
     fn each_workload_that_can_meets_shards_that_change() {
         let changes = |job: &&Job| job.nemeses.iter().any(|it| Reshard::named(it).is_some());
-        let jobs = SHARDS.iter().filter(|job| (job.nodes, job.shards) == (5, 8)).filter(changes);
+        let jobs = [SHARDS.to_vec(), crate::run::cross_shard::suite()].concat();
+        let jobs = jobs.iter().filter(|job| (job.nodes, job.shards) == (5, 8)).filter(changes);
         let met = BTreeSet::from_iter(jobs.map(|job| job.workload));
         let all = crate::workload::ROWS.iter().filter(|row| row.needs_one_shard().is_none());
         assert_eq!(met, all.map(|row| row.name).collect());

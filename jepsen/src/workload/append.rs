@@ -4,6 +4,7 @@
 //! the same without MULTI, one at a time, and `append-lua` the same in a script.
 //!
 //! Where there are shards, lists come in groups with a hash tag each, and a transaction stays within one.
+//! `append-cross` and `lua-cross` use no hash tags.
 
 use super::keys::{Key, Keys, Limits};
 use super::values::{int, ints, items, list, misshapen};
@@ -20,14 +21,15 @@ const LIMITS: Limits = Limits { active: 12, uses_max: 128, unknown_max: 32 };
 const GROUPS: usize = 8;
 /// Lists that one transaction of the final phase reads.
 const FINAL_READS: usize = 8;
-/// Appends each argument to its key, or reads the key if the argument is empty.
+/// Takes pairs of a key and an element. Appends the element, or reads the key if the element is empty.
 const SCRIPT: &str = "
     local replies = {}
-    for i, key in ipairs(KEYS) do
-        if ARGV[i] == '' then
+    for i = 1, #ARGV / 2 do
+        local key, element = ARGV[2 * i - 1], ARGV[2 * i]
+        if element == '' then
             replies[i] = redis.call('LRANGE', key, 0, -1)
         else
-            replies[i] = redis.call('RPUSH', key, ARGV[i])
+            replies[i] = redis.call('RPUSH', key, element)
         end
     end
     return replies";
@@ -42,22 +44,33 @@ pub struct Append {
     send: fn(&mut Client, &[Step]) -> Replies,
     /// The number of a list is that of its key here, times their count, plus the place of its group.
     groups: Vec<Keys>,
+    spans_shards: bool,
 }
 
 impl Append {
     /// Transactions of several operations.
     pub fn transactions() -> Self {
-        Self { longest: 4, send: in_multi, groups: vec![Keys::new(LIMITS)] }
+        Self { longest: 4, send: in_multi, groups: vec![Keys::new(LIMITS)], spans_shards: false }
     }
 
     /// Single operations outside of any transaction.
     pub fn single() -> Self {
-        Self { longest: 1, send: alone, groups: vec![Keys::new(LIMITS)] }
+        Self { longest: 1, send: alone, ..Self::transactions() }
     }
 
     /// Scripts of several operations.
     pub fn scripts() -> Self {
         Self { send: in_script, ..Self::transactions() }
+    }
+
+    /// Transactions over any lists, and single commands that meet their locks.
+    pub(super) fn cross_shard() -> Self {
+        Self { send: alone, spans_shards: true, ..Self::transactions() }
+    }
+
+    /// Scripts over any lists.
+    pub(super) fn cross_shard_scripts() -> Self {
+        Self { send: in_script_with_undeclared_keys, ..Self::cross_shard() }
     }
 
     fn carry_out(&self, seat: &mut Seat<'_>, steps: &[Step]) -> Performed {
@@ -97,7 +110,9 @@ impl Append {
 
 impl Workload for Append {
     fn keep_to_slots(&mut self) {
-        self.groups.resize_with(GROUPS, || Keys::new(LIMITS));
+        if !self.spans_shards {
+            self.groups.resize_with(GROUPS, || Keys::new(LIMITS));
+        }
     }
 
     fn next(&self, _process: u64, rng: &mut ChaCha8Rng) -> Invocation {
@@ -150,7 +165,7 @@ fn writes(steps: &[Step]) -> bool {
     steps.iter().any(|step| step.appended.is_some())
 }
 
-/// The final phase reads several lists at once all the same.
+/// Uses MULTI only for several steps.
 fn alone(client: &mut Client, steps: &[Step]) -> Replies {
     match steps {
         [step] => Ok(vec![client.write(&step.command())?]),
@@ -165,10 +180,20 @@ fn in_multi(client: &mut Client, steps: &[Step]) -> Replies {
 }
 
 fn in_script(client: &mut Client, steps: &[Step]) -> Replies {
+    evaluate(client, steps, steps.len())
+}
+
+/// About half of these scripts declare only their first key.
+fn in_script_with_undeclared_keys(client: &mut Client, steps: &[Step]) -> Replies {
+    evaluate(client, steps, if steps[0].key % 2 == 0 { 1 } else { steps.len() })
+}
+
+fn evaluate(client: &mut Client, steps: &[Step], declared: usize) -> Replies {
     let name = if writes(steps) { "EVAL" } else { "EVAL_RO" };
     let argument = |step: &Step| step.appended.map(|value| value.to_string()).unwrap_or_default();
-    let mut request = words(&[name, SCRIPT, &steps.len().to_string()]);
-    request.extend(steps.iter().map(|step| step.list.clone()).chain(steps.iter().map(argument)));
+    let mut request = words(&[name, SCRIPT, &declared.to_string()]);
+    request.extend(steps[..declared].iter().map(|step| step.list.clone()));
+    request.extend(steps.iter().flat_map(|step| [step.list.clone(), argument(step)]));
     client.write(&request)?.elements(steps.len())
 }
 

@@ -6,13 +6,16 @@
 use super::values::{int, ints, maybe};
 use super::{Invocation, Performed, Workload};
 use crate::client::seat::Seat;
-use crate::client::{Reply, Trouble};
+use crate::client::{Client, Reply, Trouble, words};
 use crate::history::Value;
 use rand::RngExt;
 use rand::rngs::ChaCha8Rng;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 const KEY: &str = "queue";
+/// The lists of [`CrossShardQueue`], which are in different halves of the slot range.
+const INBOX: &str = "inbox";
+const READY: &str = "ready";
 /// More than there ever are.
 const ALL: &str = "1000000000";
 
@@ -62,6 +65,58 @@ impl Workload for Queue {
     fn finals(&self, last: bool) -> Vec<Invocation> {
         if last { vec![Invocation::new("final-drain", Value::Nil)] } else { Vec::new() }
     }
+}
+
+/// A queue that consists of [`READY`] followed by [`INBOX`].
+///
+/// An atomic LMOVE between them does not change the queue, so the history omits it. A torn one loses, duplicates or
+/// reorders an element.
+#[derive(Debug)]
+pub(super) struct CrossShardQueue(pub(super) Queue);
+
+impl Workload for CrossShardQueue {
+    fn next(&self, process: u64, rng: &mut ChaCha8Rng) -> Invocation {
+        self.0.next(process, rng)
+    }
+
+    fn perform(&self, seat: &mut Seat<'_>, _process: u64, operation: &Invocation) -> Performed {
+        let client = seat.redis()?;
+        match operation.action() {
+            "enqueue" => {
+                let element = int(&operation.value)?;
+                if element % 2 == 0 {
+                    client.read(&["LMOVE", INBOX, READY, "LEFT", "RIGHT"])?.number()?;
+                }
+                client.write(&["RPUSH", INBOX, &element.to_string()])?.integer()?;
+                Ok(operation.value.clone())
+            }
+            "drain" => drain_both(client),
+            _ if self.0.blocks => popped(client.write(&["BLPOP", READY, INBOX, "0.3"])?),
+            _ => match client.write(&["LMPOP", "2", READY, INBOX, "LEFT"])? {
+                Reply::Nil => Ok(Value::Nil),
+                reply => {
+                    let [_key, elements] = reply.tuple::<2>()?;
+                    let [element] = elements.tuple::<1>()?;
+                    element.some_number().map(Value::Int)
+                }
+            },
+        }
+    }
+
+    fn finals(&self, last: bool) -> Vec<Invocation> {
+        self.0.finals(last)
+    }
+}
+
+fn drain_both(client: &mut Client) -> Performed {
+    let pops = [READY, INBOX].map(|key| words(&["LPOP", key, ALL]));
+    let mut elements = Vec::new();
+    for reply in client.transact_unless_changed(&pops)? {
+        if !matches!(reply, Reply::Nil) {
+            elements.extend(reply.numbers()?);
+        }
+    }
+    Ok(ints(elements))
 }
 
 fn drained(reply: Reply) -> Result<Value, Trouble> {

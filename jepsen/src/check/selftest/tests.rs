@@ -57,6 +57,17 @@ const NOT_RECORDED: &[&str] = &[
     "damaged-replica-keeps-its-id",
     "recovery-skips-log-tail",
     "recovery-without-fence",
+    // Torn, repeated and stalled transactions are anomalies of which there are histories already.
+    "prepare-ignores-locks",
+    "write-ignores-locks",
+    "read-ignores-locks",
+    "decide-without-all-votes",
+    "unlock-on-timeout",
+    "abort-after-decide",
+    "lost-decision-retried",
+    "record-forgotten-early",
+    "intents-never-resolved",
+    "split-under-locks",
 ];
 
 #[test]
