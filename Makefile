@@ -60,7 +60,7 @@ COMPAT := tests/compatibility/run.py --tests $(REDIS_TESTS)
 ARGS ?=
 
 .PHONY: run build dist test test-full one quick differential compat lint audit doc docs jepsen jepsen-full jepsen-mutants simulate bench fix
-.PHONY: bench-instructions setup-peers
+.PHONY: test-mutants bench-transactions bench-instructions setup-peers
 .PHONY: bench-growth fuzz harness upgrade relatives setup setup-lint setup-nextest setup-test setup-compat setup-node setup-clients setup-jepsen setup-jepsen-full setup-bench
 
 run: build
@@ -87,6 +87,7 @@ test: setup-test setup-jepsen setup-compat lint
 
 test-full: NEXTEST_ARGS := --ignore-default-filter
 test-full: test doc static
+	@if [ -d $(REDIS_TESTS) ] && command -v tclsh >/dev/null; then $(COMPAT) --talus $(DEBUG)/talus --fast --shards 16; fi
 	cargo fetch --locked --quiet # the licences of all crates are packed, without a network
 	tests/packages/install.sh $(STATIC) deb
 
@@ -96,6 +97,10 @@ one: setup setup-nextest
 	cargo nextest run $(if $(CRATE),--locked --package $(CRATE),$(CARGO_FLAGS) --test integration) \
 	  --ignore-default-filter $(TEST)
 
+# The mutants that a test must catch. Some of them: make test-mutants ARGS="younger-waits"
+test-mutants: setup-test
+	tests/mutants/run.sh $(ARGS)
+
 # What a new command needs: its row and its golden script.
 quick:
 	@$(MAKE) --no-print-directory one TEST="tidy:: in_process"
@@ -103,7 +108,7 @@ quick:
 # Random sessions for ten minutes, or so long: make differential SECONDS=3600. Of one group: GROUP=hash
 differential: setup-test
 	DIFFERENTIAL_SECONDS=$(or $(SECONDS),600) $(if $(GROUP),DIFFERENTIAL=$(GROUP)) \
-	  $(INTEGRATION) differential:: -- --nocapture
+	  $(INTEGRATION) differential:: -- --nocapture --skip full_size_
 
 # Fuzzes each parser for ten minutes. One, for longer: make fuzz TARGETS=rdb SECONDS=3600
 TARGETS ?= resp rdb aof config json lua lua-libraries
@@ -180,6 +185,7 @@ jepsen: harness setup-jepsen
 jepsen-full: harness setup-jepsen-full
 	$(RELEASE)/talus-jepsen suite full --talus $(RELEASE)/talus --out $(JEPSEN_OUT)/full-$(NOW) $(ARGS)
 	$(RELEASE)/talus-jepsen suite large-data --talus $(RELEASE)/talus --out $(JEPSEN_OUT)/large-data-$(NOW) $(ARGS)
+	$(RELEASE)/talus-jepsen suite cross-shard --talus $(RELEASE)/talus --out $(JEPSEN_OUT)/cross-shard-$(NOW) $(ARGS)
 
 jepsen-mutants: harness setup-jepsen-full
 	cargo build --locked --release --bin talus --features mutants
@@ -206,6 +212,11 @@ endif
 bench-instructions: build setup-peers
 	$(call install,valgrind)
 	benches/scale/instructions.py $(BENCH_SERVERS) --out $(CACHE)/callgrind $(ARGS)
+
+# Next to an earlier build: make bench-transactions ARGS="--previous /path/talus"
+bench-transactions: build
+	$(call install,python3 redis-tools)
+	benches/scale/transactions.py $(RELEASE)/talus $(ARGS)
 
 # Each command family at three sizes, next to Redis. Some rows: make bench-growth ARGS="zset json"
 bench-growth: build setup-bench

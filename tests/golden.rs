@@ -3,7 +3,7 @@
 //! The scripts under `scripts/` are recorded from a real Redis and run against every server there
 //! is: Redis itself (so that they cannot drift), Valkey where a binary is named, and Talus, in
 //! RESP2, in RESP3 and with every line wrapped in MULTI and EXEC or in EVAL; as one node, as three whose leader
-//! changes between lines, and as sessions over a keyspace without a server. `runner/script.rs` has
+//! changes between lines, with 16 shards, and as sessions over a keyspace without a server. `runner/script.rs` has
 //! the format.
 //!
 //! * `GOLDEN=strings/set` runs the scripts whose path contains that.
@@ -14,7 +14,7 @@
 
 use needs::needs;
 
-use crate::runner::{Flavor, Machine, Mode, Process, Suite, Trio};
+use crate::runner::{Flavor, Machine, Mode, Process, Sharded, Suite, Trio};
 
 fn talus() -> Process {
     Process::talus(env!("CARGO_BIN_EXE_talus").into()).unwrap()
@@ -77,6 +77,18 @@ fn talus_answers_on_three_nodes() {
     Suite::load().run(&mut trio, Mode::Resp2);
     assert!(trio.moved * 10 >= trio.asked * 9, "leadership moved {} times", trio.moved);
     trio.assert_equal();
+}
+
+#[test]
+fn talus_answers_on_16_shards() {
+    Suite::load().run(&mut Sharded::start(), Mode::Resp2);
+}
+
+#[test]
+fn full_size_talus_answers_on_16_shards_in_the_other_modes() {
+    for mode in [Mode::Resp3, Mode::Transaction, Mode::Eval] {
+        Suite::load().run(&mut Sharded::start(), mode);
+    }
 }
 
 #[test]

@@ -374,6 +374,20 @@ impl Cluster {
         cluster
     }
 
+    /// Starts `voters` nodes, and splits the cluster into `shards` shards.
+    pub fn start_sharded(voters: usize, shards: usize) -> Self {
+        let cluster = Self::start(voters);
+        if shards > 1 {
+            cluster.nodes[0].expect(&["split", "--shards", &shards.to_string()], 0, &[]);
+            cluster.wait_for("steady shards", |it| {
+                let view = it.nodes[0].get("/v1/shards");
+                view["is_steady"] == true && view["shards"].as_array().unwrap().len() == shards
+            });
+            cluster.await_health();
+        }
+        cluster
+    }
+
     /// So many voters of another version.
     pub fn start_as(program: &Path, voters: usize) -> Self {
         let mut cluster = Self::empty();

@@ -172,7 +172,7 @@ fn is_open(argument: &Argument) -> bool {
     argument.optional || argument.multiple || is_uneven || argument.parts.iter().any(is_open)
 }
 
-/// The harness links nothing of the server, so the names of the bugs are in both.
+/// The harness links nothing of the server, so the names of the bugs are in both. Tests catch the remaining bugs.
 #[test]
 fn the_harness_looks_for_every_known_bug() {
     let named = |path: &str, before: &str| -> BTreeSet<String> {
@@ -186,5 +186,13 @@ fn the_harness_looks_for_every_known_bug() {
     };
     let built = named("raft/src/mutant.rs", " = ");
     assert!(built.len() > 10, "{built:?}");
-    assert_eq!(named("jepsen/src/run/mutants.rs", "mutant("), built);
+    let mut listed = named("jepsen/src/run/mutants.rs", "mutant(");
+    let code: String = sources().iter().map(|it| std::fs::read_to_string(it).unwrap()).collect();
+    let table = std::fs::read_to_string(root().join("tests/mutants/tests.txt")).unwrap();
+    for line in table.lines().filter(|line| !line.starts_with('#')) {
+        let (mutant, test) = line.split_once(' ').unwrap();
+        assert!(code.contains(&format!("fn {test}(")), "{mutant}: there is no test {test}");
+        listed.insert(mutant.to_owned());
+    }
+    assert_eq!(listed, built);
 }

@@ -8,6 +8,8 @@
 //! * `disconnected` uses the leader, with the retry that its library documents. As when Redis restarts,
 //!   steps may fail and jobs run again, but it must recover by itself and find all that succeeded.
 //!
+//! Each application also runs on 16 shards, without hash tags.
+//!
 //! `clients/doors.rs` has clients that look for the leader themselves.
 //!
 //! `make setup-test` installs them in the directory that `TALUS_CLIENTS` names.
@@ -103,8 +105,8 @@ fn replace_leader(cluster: &mut Cluster, leader: usize) {
     cluster.nodes[leader].restart();
 }
 
-fn survives_failover(language: Language, application: &str) {
-    let mut cluster = Cluster::start(3);
+fn survives_failover(language: Language, application: &str, shards: usize) {
+    let mut cluster = Cluster::start_sharded(3, shards);
     let leader = cluster.await_leader();
     let mut scripts = instances(&cluster, leader)
         .map(|(name, ports)| Script::start(language, "failover", &[application, name], &ports));
@@ -127,13 +129,29 @@ fn node_redis_and_ioredis_are_served_by_every_node() {
     is_served(JavaScript, "node_redis");
 }
 
-/// A test for each, with the name of its file.
+#[needs(clients)]
+#[test]
+fn bullmq_on_4_shards() {
+    survives_failover(JavaScript, "bullmq", 4);
+}
+
+/// Two tests for each, with the name of its file.
 macro_rules! applications {
     ($language:ident: $($name:ident),+) => {$(
         #[needs(clients)]
         #[test]
         fn $name() {
-            survives_failover($language, stringify!($name));
+            survives_failover($language, stringify!($name), 1);
+        }
+
+        mod $name {
+            use super::*;
+
+            #[needs(clients)]
+            #[test]
+            fn full_size_on_16_shards() {
+                survives_failover($language, stringify!($name), 16);
+            }
         }
     )+};
 }

@@ -9,7 +9,8 @@ fn any_node_routes_conditional_writes_by_their_keys() {
     let cluster = with_a_bystander();
     for node in &cluster.nodes {
         let script = "
-            MSETEX 2 b 9 d 9 → CROSSSLOT
+            MSETEX 2 b 9 d 9 → 1
+            DEL b d → 2
             MSETEX 2 {d}x b {d}y 7 NX EX 1000 → 1
             SET {d}x a IFEQ b → OK
             DIGEST {d}x → e6c632b61e964e1f

@@ -384,17 +384,17 @@ fn any_node_answers_over_all_shards() {
             SLOTSSCAN 7365 0 → 0 c
             SLOTSMGRTONE host 6379 1000 c → ERR Pika's 'slotsmgrtone' is not supported
             RENAME a {a}3 → OK
-            RENAME b {a}3 → CROSSSLOT
-            MSETNX x 1 b 1 → CROSSSLOT
-            SUNION {a}4 b → CROSSSLOT
-            XREAD BLOCK 0 STREAMS {a}s {b}s $ $ → CROSSSLOT
-            EVAL redis.call('set',KEYS[1],9);return(redis.call('get','d')) 1 b → CROSSSLOT
-            EVAL_RO return(redis.call('get','d')) 1 b → CROSSSLOT
+            RENAMENX b {a}3 → 0
+            MSETNX x 1 b 1 → 0
+            SUNION {a}4 b → WRONGTYPE
+            XREAD BLOCK 1 STREAMS {a}s {b}s $ $ → Null
+            EVAL redis.call('set',KEYS[1],9);return(redis.call('get','d')) 1 b → 4
+            EVAL_RO return(redis.call('get','d')) 1 b → 4
             MULTI → OK
-            SET b 9 → QUEUED
-            SET d 9 → QUEUED
-            EXEC → CROSSSLOT
-            MGET b d → 2 4
+            INCR b → QUEUED
+            INCR d → QUEUED
+            EXEC → 10 5
+            MGET b d → 10 5
             SWAPDB 0 1 → ERR 'swapdb' is not possible in a cluster with shards
             DEL b nothing {a}2 → 2
             UNLINK c {a}3 → 2
@@ -458,7 +458,8 @@ fn a_long_script_that_reads_is_not_told_that_a_key_of_another_shard_is_absent() 
     let cluster = Cluster::start_with(1, &["--shards", "2"]);
     await_steady(&cluster, 2);
     let script = "for i = 1, 300000 do end return redis.call('get', 'a')";
-    assert!(flat(&cluster.nodes[0].ask(&["EVAL_RO", script, "1", "b"])).starts_with("CROSSSLOT"));
+    assert_eq!(cluster.nodes[0].say("SET a there"), "OK");
+    assert_eq!(flat(&cluster.nodes[0].ask(&["EVAL_RO", script, "1", "b"])), "there");
 }
 
 #[test]

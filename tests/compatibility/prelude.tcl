@@ -78,6 +78,18 @@ proc aside {args} {
     try {return [$client {*}$args]} finally {$client close}
 }
 
+# The tests give related keys the hash tag {t}. Without it, their multi-key commands span shards.
+if {[info exists ::env(WITHOUT_HASH_TAGS)]} {
+    rename source source_unchanged
+    proc source {args} {
+        set path [lindex $args end]
+        if {![string match tests/unit/* $path]} {return [uplevel 1 [list source_unchanged {*}$args]]}
+        set file [open $path]
+        set code [try {read $file} finally {close $file}]
+        uplevel 1 [string map [list "{t}" ":t"] $code]
+    }
+}
+
 # There is no build of Redis beside its tests.
 file mkdir src
 catch {file link src/redis-cli [auto_execok redis-cli]}

@@ -7,6 +7,8 @@ that Redis passes and no row explains it, and where a row explains a test that T
 
 import argparse
 import concurrent.futures
+import http.client
+import json
 import os
 import re
 import shutil
@@ -42,7 +44,8 @@ MEMORY = Path("/dev/shm")
 class Server:
     """A server in a directory of its own, for the length of a `with` block."""
 
-    def __init__(self, command, first_port, **environment):
+    def __init__(self, command, first_port, shards=1, **environment):
+        self.shards = shards
         self.port, self.command, self.environment = free_port(first_port), command, environment
 
     def __enter__(self):
@@ -50,8 +53,8 @@ class Server:
         command = [word.format(port=self.port, dir=self.dir) for word in self.command]
         with open(f"{self.dir}/log", "w") as log:
             self.process = subprocess.Popen(command, stdout=log, stderr=log, cwd=self.dir)
-        deadline = time.monotonic() + 30
-        while not self.takes_writes():
+        deadline = time.monotonic() + 30 + 10 * (self.shards - 1)
+        while not (self.has_its_shards() and self.takes_writes()):
             if self.process.poll() is not None or time.monotonic() > deadline:
                 self.process.kill()
                 raise RuntimeError(f"{command[0]} does not start:\n{Path(self.dir, 'log').read_text()}")
@@ -62,6 +65,19 @@ class Server:
         self.process.kill()
         self.process.wait()
         shutil.rmtree(self.dir, ignore_errors=True)
+
+    def has_its_shards(self):
+        if self.shards == 1:
+            return True
+        connection = http.client.HTTPConnection("127.0.0.1", self.port + 15_000, timeout=5)
+        try:
+            connection.request("GET", "/v1/shards")
+            view = json.load(connection.getresponse())
+            return view.get("is_steady") and len(view["shards"]) == self.shards
+        except OSError:
+            return False
+        finally:
+            connection.close()
 
     def takes_writes(self):
         try:
@@ -102,6 +118,8 @@ def run(unit, server, options, skipped):
     with server:
         environment = os.environ | server.environment | {
             "TERM": "dumb", "PRELUDE": str(HERE / "prelude.tcl"), "SERVER_PID": str(server.process.pid)}
+        if options.shards > 1 and not options.keep_hash_tags:
+            environment["WITHOUT_HASH_TAGS"] = "1"
         harness = subprocess.Popen(map(str, words), cwd=options.tests, env=environment, stdout=subprocess.PIPE,
                                    stderr=subprocess.STDOUT, text=True, errors="replace", start_new_session=True)
         try:
@@ -136,8 +154,9 @@ class Row:
         return self.pattern.fullmatch(test) is not None
 
 
-def table():
-    rows = re.findall(r"^\| ([\w/-]+) \| `(.+?)` \| (.+) \|$", (HERE / "DIFFERENCES.md").read_text(), re.MULTILINE)
+def table(has_shards):
+    common, _, sharded = (HERE / "DIFFERENCES.md").read_text().partition("## With shards")
+    rows = re.findall(r"^\| ([\w/-]+) \| `(.+?)` \| (.+) \|$", common + sharded if has_shards else common, re.MULTILINE)
     return [Row(*row) for row in rows]
 
 
@@ -159,8 +178,8 @@ def compare(unit, options, rows):
     begun = time.monotonic()
     # Units that begin at the same moment must not find the same port free.
     port = options.port + 2 * all_units(options).index(unit)
-    talus = Server([options.talus, "serve", "--port", "{port}", "--data-dir", "{dir}/data",
-                    "--set", "limits.request_steps_max=1000000000"], port, FIXED_PACKING="1")
+    talus = Server([options.talus, "serve", "--port", "{port}", "--data-dir", "{dir}/data", "--shards", str(options.shards),
+                    "--set", "limits.request_steps_max=1000000000"], port, options.shards, FIXED_PACKING="1")
     redis = Server(["redis-server", "--port", "{port}", "--dir", "{dir}", "--save", "",
                     "--enable-debug-command", "yes"], port + 400)
     # Redis passes all tests of these units, as the whole run shows, so the fast part goes without it.
@@ -189,13 +208,16 @@ def main():
     parser.add_argument("--tests", required=True, help="Redis's source, prepared by `make compat`")
     parser.add_argument("--fast", action="store_true", help="without the tests that take seconds")
     parser.add_argument("--tags", help="for all units, such as --tags='-slow -needs:debug'")
+    parser.add_argument("--shards", type=int, default=1, help="run the units about data on this many shards")
+    parser.add_argument("--keep-hash-tags", action="store_true", help="with --shards, keep the {t} in the tests' keys")
     parser.add_argument("--seconds", type=int, default=600, help="the longest that a unit may take")
     parser.add_argument("--port", type=int, default=17_100, help="from which free ones are looked for")
     parser.add_argument("units", nargs="*", help="such as type/hash; all by default")
     options = parser.parse_args()
     fast_units = [unit for unit in UNITS + OTHER_FAST_UNITS if unit not in SLOW_UNITS]
-    units = options.units or (fast_units if options.fast else all_units(options))
-    begun, rows = time.monotonic(), table()
+    usual = fast_units if options.fast else all_units(options)
+    units = options.units or [unit for unit in usual if options.shards == 1 or unit in UNITS]
+    begun, rows = time.monotonic(), table(options.shards > 1)
     show("unit", "Redis", "Talus", "explained", "seconds")
     # The fast part mostly waits, so two units run at a time.
     with concurrent.futures.ThreadPoolExecutor(2 if options.fast else 1) as pool:

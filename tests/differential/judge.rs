@@ -16,7 +16,7 @@ use super::dialect::{Dialect, is_newer};
 use super::rules::Rule;
 use crate::runner::render::render;
 use crate::runner::target::{Link, Target};
-use crate::runner::{Machine, Process};
+use crate::runner::{Machine, Process, Sharded};
 
 /// What is asked of every key at the end: all types, of which it has one.
 const CONTENTS: [&str; 9] = [
@@ -32,10 +32,11 @@ const CONTENTS: [&str; 9] = [
 ];
 const DATABASES: [&str; 4] = ["0", "1", "2", "15"];
 
-/// The servers. Talus is one in this process, whose time stands still during a session.
+/// The servers. Talus is a sharded node, or runs in this process, where time stands still during a session.
 pub struct Judge {
-    talus: Machine,
-    talus_ms: u64,
+    talus: Box<dyn Target>,
+    /// The time of a Talus in this process.
+    talus_ms: Option<u64>,
     pub dialect: Dialect,
     /// One or two.
     references: Vec<Process>,
@@ -63,7 +64,14 @@ enum Verdict {
 
 impl Judge {
     pub fn start(dialect: Dialect) -> Self {
-        let (talus, talus_ms) = (Machine::new(), Machine::BEGIN_MS);
+        Self::of(Box::new(Machine::new()), Some(Machine::BEGIN_MS), dialect)
+    }
+
+    pub fn start_sharded(dialect: Dialect) -> Self {
+        Self::of(Box::new(Sharded::start()), None, dialect)
+    }
+
+    fn of(talus: Box<dyn Target>, talus_ms: Option<u64>, dialect: Dialect) -> Self {
         let references = dialect.start_references();
         let own = references.iter().flat_map(unknown_to).collect();
         Self { talus, talus_ms, dialect, references, own, answers: 0, apart: BTreeMap::new() }
@@ -72,6 +80,17 @@ impl Judge {
     /// Whether there is anybody to compare a command with.
     pub fn knows(&self, row: &Command) -> bool {
         self.own.iter().all(|own| row.name.split('|').next() != Some(own.name))
+    }
+
+    /// Whether this Talus answers a request as Redis does, in any transaction or pipeline.
+    pub fn supports(&self, request: &Request) -> bool {
+        // With shards, a pipeline is ordered only by the keys that its scripts declare.
+        let declares_nothing =
+            request[0].starts_with(b"EVAL") && request.get(2).is_some_and(|count| count == "0");
+        self.talus_ms.is_some()
+            || Sharded::allows_in_transaction(request)
+                && !Sharded::lacks(request)
+                && !declares_nothing
     }
 
     /// Talus uses the error texts of Redis 7.0, and those of Redis 8 for commands that were added later.
@@ -97,16 +116,19 @@ impl Judge {
     }
 
     fn wind_the_clock(&mut self) {
+        let Some(before) = self.talus_ms else { return };
         let now = wall_clock_ms();
-        self.talus.advance(Duration::from_millis(now - self.talus_ms));
-        self.talus_ms = now;
+        self.talus.advance(Duration::from_millis(now - before));
+        self.talus_ms = Some(now);
     }
 
     fn compare(&mut self, links: &mut [Box<dyn Link>], requests: &[Request]) -> Verdict {
         let (talus, references) = links.split_first_mut().unwrap();
         // Of a session in which Talus panics every answer is missing.
         let ours = quietly(|| ask(&mut **talus, requests)).unwrap_or_else(|| {
-            (self.talus, self.talus_ms) = (Machine::new(), Machine::BEGIN_MS);
+            assert!(self.talus_ms.is_some(), "the node did not answer {requests:?}");
+            self.talus = Box::new(Machine::new());
+            self.talus_ms = Some(Machine::BEGIN_MS);
             Vec::new()
         });
         let first = ask(&mut *references[0], requests);

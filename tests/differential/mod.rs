@@ -46,27 +46,41 @@ const LIVES_MS: std::ops::Range<i64> = 1_000_000..9_000_000_000;
 #[needs(redis, valkey)]
 #[test]
 fn random_sessions_are_answered_as_by_redis_and_valkey() {
-    play(Dialect::Common, 1100);
+    play(Judge::start, Dialect::Common, 1100);
 }
 
 #[needs(redis8)]
 #[test]
 fn newer_commands_are_answered_as_by_redis_8() {
-    play(Dialect::Redis8, 500);
+    play(Judge::start, Dialect::Redis8, 500);
 }
 
 #[needs(valkey)]
 #[test]
 fn newer_commands_are_answered_as_by_valkey() {
-    play(Dialect::Valkey, 400);
+    play(Judge::start, Dialect::Valkey, 400);
+}
+
+#[needs(redis, valkey)]
+#[test]
+fn random_sessions_are_answered_alike_on_16_shards() {
+    play(Judge::start_sharded, Dialect::Common, 80);
+}
+
+#[needs(redis, redis8, valkey)]
+#[test]
+fn full_size_all_dialects_are_answered_alike_on_16_shards() {
+    play(Judge::start_sharded, Dialect::Common, 1100);
+    play(Judge::start_sharded, Dialect::Redis8, 500);
+    play(Judge::start_sharded, Dialect::Valkey, 400);
 }
 
 /// Plays `count` sessions, unless the environment sets a duration.
-fn play(dialect: Dialect, count: u64) {
+fn play(start: fn(Dialect) -> Judge, dialect: Dialect, count: u64) {
     // A judge replaces the panic hook of the process, so only one may run at a time.
     static TURN: Mutex<()> = Mutex::new(());
     let _turn = TURN.lock();
-    let mut judge = Judge::start(dialect);
+    let mut judge = start(dialect);
     let sessions = Union::new(dialect.subjects().iter().map(|it| sessions(&judge, it))).boxed();
     let number = |name: &str| env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
     let time = number("DIFFERENTIAL_SECONDS").map(Duration::from_secs);
@@ -77,7 +91,7 @@ fn play(dialect: Dialect, count: u64) {
     while time.map_or(seed - first < count, |time| begin.elapsed() < time) {
         let mut session = draw(&sessions, seed);
         session.retain(|it| !rules::is_foreign(it) && !findings.iter().any(|old| old.concerns(it)));
-        session.retain(|it| dialect.has_options_of(it));
+        session.retain(|it| dialect.has_options_of(it) && judge.supports(it));
         rules::remove_undefined(&mut session);
         findings.extend(look(&mut judge, session, seed));
         seed += 1;

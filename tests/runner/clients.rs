@@ -53,13 +53,14 @@ impl Clients {
             }
             Action::Request { client, args, unordered } => {
                 let mut args = self.fill_in(args);
-                if self.mode == Mode::Eval && is_the_same_in_lua(&args, step) {
+                let can_wrap = target.can_wrap(&args);
+                if self.mode == Mode::Eval && can_wrap && is_the_same_in_lua(&args, step) {
                     args.splice(
                         ..0,
                         ["EVAL", "return redis.pcall(unpack(ARGV))", "0"].map(Vec::from),
                     );
                 }
-                let wrapped = self.mode == Mode::Transaction;
+                let wrapped = self.mode == Mode::Transaction && can_wrap;
                 Some(self.answer(*client, target, |client| {
                     let reply =
                         if wrapped { in_transaction(client, &args) } else { client.request(&args) };

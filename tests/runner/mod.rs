@@ -3,7 +3,7 @@
 //! `script` reads and writes the files, `clients` carries out their lines, `render` shows replies as
 //! redis-cli does, `expect` compares them with what is written, `run` brings it all together. What
 //! scripts are run against is a `target`: `server` is one process, `trio` three nodes whose leader
-//! changes, `machine` sessions over a keyspace within this process.
+//! changes, `sharded` one node with 16 shards, `machine` sessions over a keyspace within this process.
 
 mod clients;
 mod expect;
@@ -12,6 +12,7 @@ pub mod render;
 mod run;
 mod script;
 mod server;
+mod sharded;
 pub mod target;
 mod trio;
 
@@ -19,4 +20,5 @@ pub use machine::Machine;
 pub use run::{Mode, Suite, updating};
 pub use script::Flavor;
 pub use server::Process;
+pub use sharded::Sharded;
 pub use trio::Trio;

@@ -11,7 +11,7 @@ use std::time::Instant;
 use super::clients::Clients;
 use super::expect::matches;
 use super::script::{Action, Flavor, Script, Step};
-use super::target::Target;
+use super::target::{Omission, Target};
 
 /// How requests are sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -117,7 +117,11 @@ fn run_script(script: &Script, target: &mut impl Target, mode: Mode) -> Vec<Stri
         if matches!(step.action, Action::Remark) {
             continue;
         }
-        target.before_step(&script.steps[at..]);
+        match target.omits(script, step) {
+            Some(Omission::Line) => continue,
+            Some(Omission::Rest) => break,
+            None => target.before_step(&script.steps[at..]),
+        }
         let Some(actual) = clients.step(step, target) else { continue };
         let expected = step.expected(mode == Mode::Resp3);
         if !matches(expected, &actual) {

@@ -13,6 +13,14 @@ use super::script::{Flavor, Script, Step};
 /// No reply of a script takes longer, waits included.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// What a target leaves out of a script.
+pub enum Omission {
+    /// One line, which changes no data.
+    Line,
+    /// This line and all after it.
+    Rest,
+}
+
 /// One process, or whatever answers like one.
 pub trait Target {
     fn flavor(&self) -> Flavor;
@@ -23,6 +31,14 @@ pub trait Target {
     /// Why a script that is for this flavor cannot be run here, if so.
     fn refuses(&self, _script: &Script) -> Option<String> {
         None
+    }
+    /// Whether a line does not apply to this target.
+    fn omits(&self, _script: &Script, _step: &Step) -> Option<Omission> {
+        None
+    }
+    /// Whether a request can be wrapped in MULTI or EVAL. Otherwise it is sent as it is.
+    fn can_wrap(&self, _args: &[Vec<u8>]) -> bool {
+        true
     }
     /// Called before each script.
     fn begin(&mut self, _script: &Script) {}

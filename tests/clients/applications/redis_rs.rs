@@ -12,7 +12,15 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[test]
 fn survives_failover() {
-    let mut cluster = Cluster::start(3);
+    run(Cluster::start(3));
+}
+
+#[test]
+fn full_size_survives_failover_on_16_shards() {
+    run(Cluster::start_sharded(3, 16));
+}
+
+fn run(mut cluster: Cluster) {
     let leader = cluster.await_leader();
     let all = instances(&cluster, leader).map(|(name, ports)| (name, ports, AtomicUsize::new(0)));
     let is_over = AtomicBool::new(false);
