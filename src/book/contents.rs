@@ -80,6 +80,7 @@ pub const PARTS: &[(&str, &[Source])] = &[
         page!("differences"),
         page!("probabilistic"),
         page!("locks"),
+        page!("transactions"),
         page!("changes"),
         page!("export"),
     ]),

@@ -26,7 +26,8 @@ pub const OF_THE_CLUSTER: &[Kind] = &[
         meaning: "The write was submitted to the Raft log, but its outcome is unknown. No result arrived within \
             `raft.write_timeout_ms` (or `raft.busy_timeout_ms` behind a long write), \
             the replies were too large to retain across a leader change (more than 16 \
-            MiB per batch of writes), or a cross-shard write succeeded in only some shards.",
+            MiB per batch of writes), the decision of a cross-shard transaction did not arrive, or a command \
+            such as `MSET` succeeded in only some shards.",
         written: "**Unknown.** The write may also be applied later.",
         advice: "Read the affected keys before you retry. A [numbered write](clients.md#retries-that-apply-once) \
             is safe to retry.",
@@ -35,7 +36,8 @@ pub const OF_THE_CLUSTER: &[Kind] = &[
             request timed out behind a long write, or this node is out of service. The message gives the cause.",
         "Retry, on another node if possible. If the error persists, see [Troubleshooting](troubleshoot.md)."),
     refusal("BUSY", "The queue or buffer that the message names is full, a script has run for longer than \
-            `limits.script_busy_ms`, or too many authentication attempts from this address have failed.",
+            `limits.script_busy_ms`, a key stayed [locked](transactions.md#failures) for `shards.lock_wait_ms`, \
+            or too many authentication attempts from this address have failed.",
         "Reduce the request rate, and retry with backoff."),
     refusal("MISCONF", "The disk is full. Reads and deletions still work.",
         "Delete keys or [free disk space](troubleshoot.md#a-disk-is-full)."),
@@ -51,10 +53,9 @@ pub const OF_THE_CLUSTER: &[Kind] = &[
         "Retry after a short delay."),
     refusal("MOVED", "`server.routing` is `redirect`, and another node is the leader for the key's hash slot.",
         "Use a Redis Cluster client, or set `server.routing` to `forward`."),
-    refusal("CROSSSLOT", "A request that must be atomic [spans several \
-            shards](guarantees.md#cross-shard-commands), or `server.routing` is `redirect` and the keys are in \
-            different hash slots.",
-        "Give the keys the same `{hash tag}`. If they are in the same shard, you can instead set \
+    refusal("CROSSSLOT", "A [cross-shard request](transactions.md) is unsupported, exceeds a limit or needs \
+            feature level 5, or `server.routing` is `redirect` and the keys are in different hash slots.",
+        "Give the keys the same `{hash tag}`, raise the setting that the message names, or set \
             `server.routing` to `forward`."),
     Kind {
         code: "TRYAGAIN",

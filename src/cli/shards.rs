@@ -20,8 +20,7 @@ const NO_ROOM: &str = "replicas cannot move: no target node has enough disk spac
 
 #[derive(Subcommand)]
 pub enum Reshard {
-    /// Split shards in place. This cannot be undone, and each transaction or script must then use keys of a
-    /// single shard
+    /// Split shards in place. This cannot be undone, and transactions and scripts that span shards are slower
     Split {
         #[command(flatten)]
         place: Place,

@@ -324,7 +324,7 @@ settings! {
     /// `talus cluster split` and `balance`. Use the same values on all nodes.
     shards: Shards {
         /// Number of shards to split an unsharded cluster into. Splitting cannot be undone, and afterwards
-        /// each transaction or script must stay within one shard.
+        /// transactions and scripts are slower if their keys span shards.
         count: u32 = "1" .within(1, 1024).flag("shards", "COUNT");
         /// Number of voting replicas per shard, if the cluster has enough nodes.
         voters: u32 = "3" .within(1, 7).live();

@@ -164,8 +164,8 @@ pub async fn reshard(server: &Server, asked: Reshard, keep_backlog: bool) -> Res
 
 const CHANGES_OF_EVERY_SPLIT: [&str; 3] = [
     "A split cannot be undone: shards do not merge.",
-    "Transactions, scripts and most multi-key commands fail with CROSSSLOT across shards. Give related keys the same {tag}.",
-    "MGET, MSET, DEL and FLUSHALL are atomic, and pipelines are ordered, only within a shard.",
+    "Transactions, scripts and multi-key commands are slower across shards, and fail with CROSSSLOT below feature level 5. Give busy related keys the same {tag}.",
+    "MGET, MSET, DEL and FLUSHALL are atomic, and pipelines are ordered, only within a shard. See shards.atomic_multi_key and shards.keep_order.",
 ];
 
 const CHANGES_OF_THE_FIRST_SPLIT: [&str; 4] = [
