@@ -21,9 +21,10 @@ use super::look::LOG_TIME;
 use super::unreadable;
 use crate::session::Query;
 use crate::shards::Scope;
+use crate::shards::transactions::named_keys;
 use crate::{Replica, Server, damage, now};
 use talus_base::config::Consistency;
-use talus_commands::{Command, Reach, resolve_at, selects};
+use talus_commands::{Command, Reach, resolve_at};
 use talus_replication::keyspace::placement;
 use talus_replication::transaction::{Key, TxnId, errors, rows};
 
@@ -45,17 +46,6 @@ fn commands_of(item: &Item) -> impl Iterator<Item = (&'static Command, &[Bytes])
 
 fn is_listing(item: &Item) -> bool {
     !item.transaction && commands_of(item).any(|(command, _)| lists_keys(command))
-}
-
-/// The keys that an item names or watches.
-fn keys_of(item: &Item) -> Vec<Key> {
-    let watched = item.watches.iter().map(|it| Key { db: it.db, name: it.key.clone() });
-    let (mut keys, mut db) = (Vec::from_iter(watched), item.db);
-    for (command, request) in commands_of(item) {
-        db = selects(command, request).unwrap_or(db);
-        keys.extend(command.keys_of(request).map(|(name, _)| Key { db, name: name.clone() }));
-    }
-    keys
 }
 
 fn holder(view: &View<'_>, db: u32, key: &[u8]) -> Result<Option<TxnId>, ReplyError> {
@@ -97,7 +87,7 @@ pub(super) fn check_item(
     }
     placement::check(view, item)?;
     view.respect_locks(true);
-    keys_of(item).iter().try_for_each(|key| check_key(view, key.db, &key.name))
+    named_keys(item).iter().try_for_each(|key| check_key(view, key.db, &key.name))
 }
 
 /// As [`check_item`], for a MULTI whose reply is streamed. The patterns of SORT_RO would find a lock too late.
@@ -193,7 +183,7 @@ impl Holders {
 
     /// The holders of an item's keys, or all if it may have met a key that it does not name.
     fn blocking(replica: &Replica, item: &Item) -> Result<Self, ReplyError> {
-        let named = Self::of(replica, keys_of(item))?;
+        let named = Self::of(replica, named_keys(item))?;
         let reads_unnamed = commands_of(item).any(|(it, _)| it.is_script() || it.name == "sort_ro");
         if is_listing(item) || (named.intents.is_empty() && reads_unnamed) {
             return Self::all(replica);
@@ -242,27 +232,5 @@ impl Holders {
         }
         server.telemetry.counters.lock_timeouts.increment();
         Err(errors::lock_timeout())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use proto::log::v1::{Request, Watch};
-
-    use super::*;
-
-    #[test]
-    fn the_keys_of_a_multi_follow_select_and_include_watches() {
-        let request =
-            |line: &'static str| Request { args: line.split(' ').map(Bytes::from).collect() };
-        let item = Item {
-            db: 1,
-            transaction: true,
-            requests: ["GET a", "SELECT 2", "MGET b c"].map(request).into(),
-            watches: vec![Watch { db: 3, key: "w".into(), version: 0 }],
-            ..Item::default()
-        };
-        let expected = [(3, "w"), (1, "a"), (2, "b"), (2, "c")];
-        assert_eq!(keys_of(&item), expected.map(|(db, name)| Key { db, name: name.into() }));
     }
 }

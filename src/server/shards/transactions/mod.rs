@@ -20,7 +20,7 @@ use std::sync::atomic::AtomicU64;
 pub(crate) use attempt::{Attempt, Stop};
 pub use pause::Paused;
 pub use resolver::resolve_regularly;
-pub(super) use waits::{LockWait, named_keys};
+pub(crate) use waits::{LockWait, named_keys};
 
 /// The state that one node's transactions share.
 #[derive(Default)]
