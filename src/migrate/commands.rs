@@ -74,7 +74,8 @@ impl Commands {
 
     /// Translates the following commands for a target at this feature level.
     pub(crate) fn set_level(&mut self, level: u32) {
-        self.level = level;
+        // The default of `Limits::level` is 0, which no command has.
+        self.level = level.max(1);
     }
 
     /// Sets whether any data before the first command was skipped.
