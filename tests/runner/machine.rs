@@ -133,7 +133,9 @@ impl Core {
         let view = store.view(query.db, self.now_ms);
         let answer = query.command.answer(&view, &query.request, self.index);
         let reply = answer.unwrap_or_else(told);
-        assert_eq!(in_pieces(&view, query, self.index), reply, "{:?}", query.request);
+        // Compared as text, because NaN is not equal to itself.
+        let streamed = in_pieces(&view, query, self.index);
+        assert_eq!(format!("{streamed:?}"), format!("{reply:?}"), "{:?}", query.request);
         reply
     }
 
