@@ -97,7 +97,11 @@ def memory_limit(name: str, mebibytes: int) -> Iterator[list[str]]:
     """Creates a cgroup, and yields the prefix that starts a command in it."""
     root, limit = Path("/sys/fs/cgroup"), "memory.max"
     if (root / "memory").is_dir():
+        # A child of our own cgroup stays within its limits. Version 2 forbids this while the parent has processes.
+        own = Path("/proc/self/cgroup").read_text().partition(":memory:/")[2].partition("\n")[0]
         root, limit = root / "memory", "memory.limit_in_bytes"
+        if (root / own).is_dir():  # In a container, our cgroup may be mounted as the root.
+            root /= own
     group = root / f"talus-bench-{os.getpid()}-{name}"
     group.mkdir()
     try:
