@@ -117,7 +117,7 @@ pub const MUTANTS: &[Mutant] = &[
         "a leader uses its applied index as the read index",
         // Followers apply before a leader with a slow disk does. Two reads of one key must fall into that interval.
         job("counter", &["slow-fsync"], 3, 120),
-        &["counter"],
+        &["counter", "wgl"],
     ),
     mutant(
         "wiped-node-keeps-its-id",

@@ -52,6 +52,8 @@ const NOT_RECORDED: &[&str] = &[
     "retry-without-dedup",
     "retry-again-after-split",
     "retry-again-in-child",
+    // It leaves the same stale reads as `no-read-barrier`.
+    "vote-check-without-majority",
     // The faults detect these by inspecting the cluster, not the clients' history.
     "repair-only-removes",
     "damaged-replica-keeps-its-id",
