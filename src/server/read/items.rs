@@ -8,6 +8,7 @@ use raft::ReadError;
 use resp::{Reply, ReplyError};
 use storage::{Lookups, View};
 
+use super::locks::BatchWaits;
 use super::look::Looks;
 use super::{count, keys_to_fetch, locks, long_reads, refusal, reply_of, unreadable};
 use crate::pubsub::events::{publish_misses, wants_misses};
@@ -23,9 +24,18 @@ use talus_replication::router::RequestLimits;
 /// # Errors
 /// When there is no leader with a quorum.
 pub async fn look_for_item(
+    reader: Reader<'_>,
+    replica: &Replica,
+    item: &Item,
+) -> Result<Option<Reply>, ReplyError> {
+    look(reader, replica, item, false).await
+}
+
+async fn look(
     Reader { server, consistency, touches }: Reader<'_>,
     replica: &Replica,
     item: &Item,
+    ignores_locks: bool,
 ) -> Result<Option<Reply>, ReplyError> {
     let keys = || keys_to_fetch(item.requests.iter().map(|request| &request.args[..]));
     // What the server asks for itself is in no statistics.
@@ -33,7 +43,7 @@ pub async fn look_for_item(
     let answer = |view: &mut View<'_>| {
         view.count_uses(touches && is_clients);
         view.keep_misses(wants_misses(server) && is_clients);
-        let answer = read_unless_locked(view, item, consistency);
+        let answer = read_unless_locked(view, item, consistency, ignores_locks);
         (answer.unwrap_or_else(|error| reply_of(view, error)), view.take_misses(), view.lookups())
     };
     let told = Looks::new(replica).until_told(item.db, consistency, keys, answer).await?;
@@ -44,18 +54,23 @@ pub async fn look_for_item(
     }))
 }
 
-/// The same, however long it takes within the budget of a request.
+/// As [`look_for_item`], however long it takes within the budget of a request.
 ///
 /// # Errors
 /// When there is no leader with a quorum.
-pub async fn item(reader: Reader<'_>, replica: &Replica, item: &Item) -> Result<Reply, ReplyError> {
+pub async fn item(
+    reader: Reader<'_>,
+    replica: &Replica,
+    item: &Item,
+    waits: &mut BatchWaits,
+) -> Result<Reply, ReplyError> {
     let Reader { server, consistency, touches } = reader;
-    match locks::before_item(server, replica, item, consistency).await {
+    let ignores_locks = match waits.before_item(server, replica, item, consistency).await {
         // Another replica would have the same locks.
         Err(error @ ReplyError::Busy(_)) => return Ok(error.into()),
         waited => waited?,
-    }
-    match look_for_item(reader, replica, item).await? {
+    };
+    match look(reader, replica, item, ignores_locks).await? {
         // As an error, it makes the caller try another replica.
         Some(Reply::Error(error)) if damage::is_unreadable(&error) => return Err(error),
         Some(reply) => return Ok(reply),
@@ -69,7 +84,7 @@ pub async fn item(reader: Reader<'_>, replica: &Replica, item: &Item) -> Result<
         if !matches!(placement::reach(&item), talus_commands::Reach::All(_)) {
             view.steps().share_quota(quota);
         }
-        Ok(match read_unless_locked(view, &item, consistency) {
+        Ok(match read_unless_locked(view, &item, consistency, ignores_locks) {
             Err(talus_commands::Error::TooMuch) => {
                 let resource = view.steps().exceeded().unwrap_or(storage::Resource::Work);
                 let advice = ", and its reply would have to be buffered; request less data, or use a node that has the shard";
@@ -85,8 +100,11 @@ fn read_unless_locked(
     view: &mut View<'_>,
     item: &Item,
     consistency: Consistency,
+    ignores_locks: bool,
 ) -> talus_commands::Result<Reply> {
-    locks::check_item(view, item, consistency)?;
+    if !ignores_locks {
+        locks::check_item(view, item, consistency)?;
+    }
     keyspace::read_item(view, item, rand::random())
 }
 

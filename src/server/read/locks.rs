@@ -5,7 +5,9 @@
 //!
 //! Invariants
 //! * Named keys are checked in the view that answers, before any part of the reply is written.
-//! * A listing waits only for the intents that exist after its barrier. Later ones were undecided when it arrived.
+//! * A listing or a read of one key waits once, for the intents that it finds after its barrier. Later ones were
+//!   undecided when it arrived, so it is ordered before them. A read of several keys cannot be: it might see a write
+//!   that follows such a transaction.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -31,13 +33,19 @@ use talus_replication::transaction::{Key, TxnId, errors, rows};
 /// Local waits are few and short, because the key may be locked again and the replica may be cut off.
 const LOCAL_WAITS_MAX: u32 = 3;
 const LOCAL_WAIT_MAX: Duration = Duration::from_secs(1);
+/// The single-key reads of a batch share this time, because another node may be waiting for their replies.
+const BATCH_WAIT_MAX: Duration = Duration::from_millis(250);
 
 fn respects_locks(consistency: Consistency) -> bool {
     consistency != Consistency::Stale && !Mutant::ReadIgnoresLocks.is_on()
 }
 
-fn lists_keys(command: &Command) -> bool {
+pub(super) fn lists_keys(command: &Command) -> bool {
     Scope::restricts(command) || command.reach() == Reach::Cursor
+}
+
+fn reads_one_key(command: &Command, request: &[Bytes]) -> bool {
+    command.sole_slot(request).is_some() && command.name != "sort_ro"
 }
 
 fn commands_of(item: &Item) -> impl Iterator<Item = (&'static Command, &[Bytes])> {
@@ -58,7 +66,7 @@ fn check_key(view: &View<'_>, db: u32, key: &[u8]) -> Result<(), ReplyError> {
 }
 
 /// Refuses a query that names a locked key, and makes the view detect the keys that it does not name.
-/// A listing is refused until it `has_waited`.
+/// A listing is refused until it `has_waited`, and a read of one key no longer than that.
 #[inline]
 pub(super) fn check_query(
     view: &View<'_>,
@@ -69,14 +77,15 @@ pub(super) fn check_query(
         return Ok(());
     }
     let is_listing = lists_keys(query.command);
-    view.respect_locks(!is_listing);
-    if is_listing {
+    let ignores_locks = is_listing || (has_waited && reads_one_key(query.command, &query.request));
+    view.respect_locks(!ignores_locks);
+    if ignores_locks {
         return if has_waited { Ok(()) } else { Err(ReplyError::Locked) };
     }
     query.command.keys_of(&query.request).try_for_each(|(key, _)| check_key(view, query.db, key))
 }
 
-/// As [`check_query`]. A listing passes, because it has been through [`before_item`].
+/// As [`check_query`]. A listing passes, because it has been through [`BatchWaits::before_item`].
 pub(super) fn check_item(
     view: &View<'_>,
     item: &Item,
@@ -103,18 +112,36 @@ pub(crate) fn check_streamed(
     check_item(view, item, consistency)
 }
 
-/// Makes a listing wait for the current intents.
-pub(super) async fn before_item(
-    server: &Server,
-    replica: &Replica,
-    item: &Item,
-    consistency: Consistency,
-) -> Result<(), ReplyError> {
-    let has_any = replica.current.load().has_transactions();
-    if has_any && respects_locks(consistency) && is_listing(item) {
-        return Box::pin(await_all(server, replica)).await;
+/// The time that the single-key reads of a batch have waited for locks.
+#[derive(Default)]
+pub struct BatchWaits(Duration);
+
+impl BatchWaits {
+    /// Makes a listing or a read of one key wait for the current holders. Returns whether it may ignore locks now.
+    pub(super) async fn before_item(
+        &mut self,
+        server: &Server,
+        replica: &Replica,
+        item: &Item,
+        consistency: Consistency,
+    ) -> Result<bool, ReplyError> {
+        if !replica.current.load().has_transactions() || !respects_locks(consistency) {
+            return Ok(false);
+        }
+        if is_listing(item) {
+            return Box::pin(await_all(server, replica)).await.map(|()| true);
+        }
+        let has_one_key =
+            !item.transaction && commands_of(item).any(|(it, args)| reads_one_key(it, args));
+        let limit = server.config.now().shards.lock_wait_ms.duration().min(BATCH_WAIT_MAX);
+        if !has_one_key || self.0 >= limit {
+            return Ok(false);
+        }
+        let (begun, holders) = (now(), Holders::of(replica, named_keys(item))?);
+        let have_ended = Box::pin(holders.await_end(server, replica, limit - self.0)).await;
+        self.0 += now() - begun;
+        have_ended
     }
-    Ok(())
 }
 
 /// Waits for the transactions that now hold locks in a replica.

@@ -267,9 +267,11 @@ impl Reading<'_> {
             // A read has no other effect than its reply.
             return Ok(());
         }
-        let mut waits = LocalWaits::default();
-        while let Err(error) = self.stream(query).await? {
-            if !Box::pin(self.wait_or_give(query, error, &mut waits)).await? {
+        // A look has preceded this, so a listing has waited.
+        let (mut waits, mut has_waited) = (LocalWaits::default(), locks::lists_keys(query.command));
+        while let Err(error) = self.stream(query, has_waited).await? {
+            has_waited = Box::pin(self.wait_or_give(query, error, &mut waits)).await?;
+            if !has_waited {
                 break;
             }
         }
@@ -277,7 +279,11 @@ impl Reading<'_> {
     }
 
     /// Writes the reply to a query from a snapshot. After the inner error, nothing was written.
-    async fn stream(&mut self, query: &Query) -> io::Result<Result<(), ReplyError>> {
+    async fn stream(
+        &mut self,
+        query: &Query,
+        has_waited: bool,
+    ) -> io::Result<Result<(), ReplyError>> {
         let (server, protocol, asked) = (Arc::clone(self.server), self.protocol, query.clone());
         let threshold = Duration::from_millis(server.config.now().limits.script_busy_ms.0);
         let script = query.command.is_script().then(|| self.server.scripts.begin(query, threshold));
@@ -285,8 +291,7 @@ impl Reading<'_> {
         self.server.observers.tracking.remember(self.wire.client(), || declared_keys(query)).await;
         let give = move |view: &mut View<'_>, outlet: &mut Outlet<'_>| {
             check_place(view, &asked)?;
-            // A look has preceded this, so a listing has waited.
-            locks::check_query(view, &asked, true)?;
+            locks::check_query(view, &asked, has_waited)?;
             view.select(asked.db);
             view.set_caller(asked.caller.clone());
             view.set_author(asked.author);

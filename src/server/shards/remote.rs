@@ -18,6 +18,7 @@ use tonic::Status;
 
 use super::{Route, Shards};
 use crate::read::consistency::catch_up_anonymously;
+use crate::read::locks::BatchWaits;
 use crate::session::Query;
 use crate::{Server, read};
 use talus_base::config::Consistency;
@@ -85,9 +86,9 @@ async fn read_here(
     items: &[&Item],
 ) -> Result<Vec<Reply>, ReplyError> {
     catch_up_anonymously(replica, reader.consistency).await?;
-    let mut replies = Vec::with_capacity(items.len());
+    let (mut replies, mut waits) = (Vec::with_capacity(items.len()), BatchWaits::default());
     for item in items {
-        replies.push(read::item(reader, replica, item).await?);
+        replies.push(read::item(reader, replica, item, &mut waits).await?);
         tokio::task::coop::consume_budget().await;
     }
     Ok(replies)
@@ -157,9 +158,9 @@ pub async fn serve_read(server: Arc<Server>, request: ReadRequest) -> Result<Rea
     let unavailable = |error: ReplyError| Status::unavailable(error.to_string());
     read::barrier(&replica).await.map_err(unavailable)?;
     let reader = Reader { touches: !request.no_touch, ..Reader::linearizable(&server) };
-    let mut replies = BytesMut::new();
+    let (mut replies, mut waits) = (BytesMut::new(), BatchWaits::default());
     for item in &batch.items {
-        let reply = read::item(reader, &replica, item).await.map_err(unavailable)?;
+        let reply = read::item(reader, &replica, item, &mut waits).await.map_err(unavailable)?;
         let encode = || resp::encode(&reply, Protocol::Node, &mut replies);
         proto::codec::without_stalling(reply.held_bytes(), encode);
         if replies.len() >= REPLY_BYTES_ENOUGH {
