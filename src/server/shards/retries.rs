@@ -16,7 +16,7 @@ use super::transactions::{LockWait, named_keys};
 use super::{Route, Shards, Way};
 use crate::Client;
 use talus_commands::Command;
-use talus_replication::keyspace::users;
+use talus_replication::keyspace::{placement, users};
 
 /// After this many refused resends, an item runs as a transaction, which can reserve its keys.
 const RESENDS_MAX: u32 = 2;
@@ -108,6 +108,15 @@ impl Shards {
 
     /// Runs an item as a cross-shard transaction.
     pub(super) async fn across_shards(&self, way: Way<'_>, item: &Item) -> Reply {
+        if matches!(way, Way::Read(_)) {
+            // The caller checks a read against this node's users. An empty read brings those up to date.
+            let route = self.route_of(placement::slots(item).next().unwrap_or(0));
+            let empty = Item { transaction: true, user: users::SERVER, ..Item::default() };
+            let reply = self.send(way, &route, from_ref(&empty)).await.swap_remove(0);
+            if reply.is_error() {
+                return reply;
+            }
+        }
         let (client, item) = as_transaction(way, item);
         self.transact(client, &item).await
     }
