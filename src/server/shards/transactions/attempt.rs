@@ -159,6 +159,11 @@ impl<'a> Attempt<'a> {
         Ok(self.participant(primary).time_ms)
     }
 
+    /// The first slots of the shards that may have reserved keys for the request.
+    pub(super) fn reserving_shards(&self) -> BTreeSet<u16> {
+        self.shards_where(|it| it.has_reserved || it.is_voting)
+    }
+
     fn id_of(&self, slot: u16) -> ShardId {
         self.table.route_of(slot).shard
     }
@@ -237,7 +242,9 @@ impl<'a> Attempt<'a> {
 
     /// Handles a vote on a round. Returns the key to wait for if the round has to be resent.
     fn count_vote(&mut self, first: u16, vote: Vote) -> Result<Option<Key>, Stop> {
-        self.participant(first).is_voting = false;
+        let participant = self.participant(first);
+        participant.is_voting = false;
+        participant.has_reserved |= matches!(vote, Vote::Conflict { .. });
         let setback = match vote {
             Vote::Accepted(accepted) => match self.participant(first).accept(accepted) {
                 true => return Ok(None),

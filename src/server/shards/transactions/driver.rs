@@ -4,6 +4,7 @@
 //! * All attempts share a ticket, so a request eventually becomes the oldest and wins its conflicts.
 //! * The only reply that makes a caller resend the request is `OutdatedUser`, after which nothing was written.
 
+use std::collections::BTreeSet;
 use std::pin::pin;
 use std::slice::from_ref;
 use std::time::Duration;
@@ -14,11 +15,11 @@ use resp::{Reply, ReplyError};
 use tokio::time::{Instant, timeout};
 
 use super::attempt::Setback;
-use super::delivery::is_uncertain;
+use super::delivery::{is_uncertain, post};
 use super::{Attempt, LockWait, Stop, named_keys, program};
 use crate::Client;
 use crate::shards::Shards;
-use talus_replication::transaction::errors;
+use talus_replication::transaction::{Message, Verb, errors};
 
 /// A slow transaction holds up this node's queue for at most this long.
 const TURN_MAX: Duration = Duration::from_millis(500);
@@ -80,6 +81,8 @@ struct Driver<'a> {
     waits_for_pauses: bool,
     has_committed: bool,
     retries: u64,
+    /// The first slots of the shards that may have reservations for the ticket.
+    reserving: BTreeSet<u16>,
 }
 
 impl<'a> Driver<'a> {
@@ -99,6 +102,7 @@ impl<'a> Driver<'a> {
             waits_for_pauses: true,
             has_committed: false,
             retries: 0,
+            reserving: BTreeSet::new(),
         }
     }
 
@@ -106,12 +110,24 @@ impl<'a> Driver<'a> {
         let shards = self.shards;
         let mut turn = shards.coordinator.queue.join(named_keys(self.item));
         self.wait.await_turn(shards, &mut turn).await;
-        let mut running = pin!(self.run(None));
+        let mut running = pin!(self.run_and_withdraw());
         if let Ok(outcome) = timeout(TURN_MAX, running.as_mut()).await {
             return outcome;
         }
         drop(turn);
         running.await
+    }
+
+    /// Locking a key ends its reservation. A request that fails first withdraws it, or others would wait for its expiry.
+    async fn run_and_withdraw(&mut self) -> Outcome {
+        let outcome = self.run(None).await;
+        if !self.has_committed {
+            let message = Message::new(Verb::Withdraw(self.ticket), Vec::new());
+            for first in &self.reserving {
+                post(&self.shards.route_of(*first).router, &message);
+            }
+        }
+        outcome
     }
 
     /// Makes attempts until one has a final result. Given a `refusal`, they run nothing and decide with that reply.
@@ -157,6 +173,7 @@ impl<'a> Driver<'a> {
         };
         let outcome = attempt.conclude(result, self.tracking).await;
         self.has_committed = attempt.has_committed();
+        self.reserving.extend(attempt.reserving_shards());
         (outcome, attempt.setback.take())
     }
 

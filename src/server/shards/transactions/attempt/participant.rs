@@ -26,6 +26,8 @@ pub(super) struct Participant {
     pub rounds: u32,
     /// Whether a round has been sent, and its vote is unknown.
     pub is_voting: bool,
+    /// Whether it has reported a conflict, and so reserved keys for the request.
+    pub has_reserved: bool,
     /// Whether any step writes.
     pub writes: bool,
     /// From its last [`Accepted`].
