@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use resp::Reply;
 use resp::client::Client;
+use resp::{Protocol, Reply};
 
 use super::finalize::await_level;
 use super::shards::{await_steady, play, with_a_bystander};
@@ -135,6 +135,42 @@ fn writes_wait_for_a_lock_in_pipeline_order_or_fail_without_effect() {
     assert_eq!(next(&mut holder), "done");
     assert_eq!([(); 6].map(|()| next(&mut writer)), ["OK", "1", "2", "2", "OK", "3"]);
     play(client, "MGET {a}2 {c}2 → s1 s23 \n EXISTS a c → 0");
+}
+
+#[test]
+fn a_transaction_invalidates_its_clients_cache_in_all_shards() {
+    let cluster = one_node();
+    let client = &mut cluster.nodes[0].client().unwrap();
+    client.hello(Protocol::Resp3).unwrap();
+    play(client, "MSET {a}x 1 {b}x 2 → OK \n CLIENT TRACKING ON → OK");
+    assert_eq!(last(client, "MULTI; GET {a}x; GET {b}x; EXEC"), "1 2");
+    assert_eq!(last(client, "MULTI; INCR {a}x; INCR {b}x; EXEC"), "2 3");
+    let mut pushes = String::new();
+    until("the invalidations", || {
+        play(client, "PING → PONG");
+        pushes.extend(client.take_push().map(|push| flat(&push)));
+        pushes.contains("{a}x") && pushes.contains("{b}x")
+    });
+}
+
+#[test]
+fn a_split_behind_a_long_transaction_does_not_block_others() {
+    let cluster = one_node();
+    let node = &cluster.nodes[0];
+    let (mut holder, mut client) = (hold(node, "2 a b"), node.client().unwrap());
+    await_intents(node, 4);
+    let others = thread::spawn(move || {
+        for count in 1..=20 {
+            let reply = last(&mut client, "MULTI; INCR {a}n; INCR {b}n; INCR c; INCR d; EXEC");
+            assert_eq!(reply, format!("{count} {count} {count} {count}"));
+            thread::sleep(Duration::from_millis(75));
+        }
+        assert_eq!(last(&mut client, "SET go 1"), "OK");
+    });
+    node.expect(&["split", "--shards", "5"], 0, &[]);
+    others.join().unwrap();
+    assert_eq!(next(&mut holder), "done");
+    assert_eq!(node.say("MGET a b"), "s s");
 }
 
 #[test]

@@ -184,8 +184,7 @@ async fn split_at(shards: &Shards, replica: &Replica, at: u16) -> Outcome {
     let needs_pause = replica.consensus.shard() != ShardId::SYSTEM
         && replica.level() >= COMPATIBILITY_LEVEL
         && !Mutant::SplitUnderLocks.is_on();
-    let slots = replica.current.load().slots();
-    let paused = if needs_pause { Some(shards.pause_transactions(slots).await?) } else { None };
+    let paused = if needs_pause { Some(shards.pause_for_split(replica).await?) } else { None };
     replica.consensus.write_among(&members, split::entry(at)).await?;
     drop(paused);
     let has_leader = || {

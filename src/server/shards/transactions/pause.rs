@@ -17,6 +17,8 @@ use tokio::time::{sleep, timeout};
 
 use super::LockWait;
 use super::delivery::is_uncertain;
+use super::resolver::intents_in;
+use crate::Replica;
 use crate::shards::Shards;
 use talus_replication::transaction::{Message, Pause, Verb, Vote};
 
@@ -77,6 +79,21 @@ impl Shards {
             busy = self.tell_all(busy, pause(id, true)).await?;
         }
         Ok(Paused { id, held, resumed })
+    }
+
+    /// Pauses the shard of a local replica once its current intents have ended. A split is retried until it succeeds,
+    /// so pausing at once would let one stuck transaction keep all others out of the shard.
+    ///
+    /// # Errors
+    /// As for [`pause_transactions`](Self::pause_transactions).
+    #[doc(hidden)]
+    pub async fn pause_for_split(&self, replica: &Replica) -> Result<Paused, ReplyError> {
+        let (earlier, mut wait) = (intents_in(replica), LockWait::default());
+        while !intents_in(replica).is_disjoint(&earlier) {
+            wait.wait(self, &[]).await?;
+        }
+        let slots = replica.current.load().slots();
+        self.pause_transactions(slots).await
     }
 
     /// Waits for new pauses for at most `limit`, and starts their tasks.

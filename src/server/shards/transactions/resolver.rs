@@ -5,7 +5,7 @@
 //! * A record is deleted only after every participant has acknowledged `Commit`.
 //! * Each overdue transaction has its own task, so an unavailable shard delays no unrelated one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
@@ -170,6 +170,12 @@ fn list(view: &View<'_>) -> storage::Result<Vec<(Row, TxnId)>> {
         })?;
     }
     Ok(found)
+}
+
+/// The transactions that have intents in a replica.
+pub(super) fn intents_in(replica: &Replica) -> BTreeSet<TxnId> {
+    let found = read(&replica.current.load(), list).unwrap_or_default();
+    found.into_iter().filter(|(row, _)| *row == Row::Intent).map(|(_, id)| id).collect()
 }
 
 /// Starts to resolve an overdue row, if it still exists.
