@@ -364,8 +364,9 @@ fn vote_checks() {
 
 #[test]
 fn exports_and_backlogs() {
-    let state = node::ShardState { first: 1, end: 2, index: 3, epoch: 4 };
+    let state = node::ShardState { first: 1, end: 2, index: 3, epoch: 4, has_locks: false };
     check("node.ShardState", state);
+    check("node.ShardState-locks", node::ShardState { has_locks: true, ..Default::default() });
     let (shards, format, target) = (vec![1, 8193], "rdb".into(), "redis".into());
     check(
         "node.ExportRequest",

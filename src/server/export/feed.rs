@@ -306,7 +306,7 @@ mod tests {
             7 => BacklogRecord { index, stream: Bytes::new(), notes: vec![0, 100, 64, 0].into() },
             _ => BacklogRecord { index, stream: "effects".into(), notes: Bytes::new() },
         };
-        let state = Some(ShardState { first: 0, end: 100, index: 9, epoch: 3 });
+        let state = Some(ShardState { first: 0, end: 100, index: 9, epoch: 3, has_locks: false });
         let records = indexes.iter().map(record).collect();
         let page = BacklogPage { state, reached, records, ..BacklogPage::default() };
         let mut cursor = Cursor::parse(text.as_bytes()).expect("it is valid");

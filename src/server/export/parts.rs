@@ -18,7 +18,7 @@ use storage::{SLOTS, View};
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::records::{position_of, state_of};
+use super::records::{fetch, position_of, state_of};
 use super::{RETRY_PAUSE, remote, unavailable};
 use crate::read::long_reads::{Outlet, PIECES_WAITING_MAX, on_snapshots};
 use crate::read::{barrier, refusal};
@@ -78,26 +78,47 @@ pub(super) async fn open_all(
 }
 
 /// Like [`open_known`], and ensures that the snapshots divide no transaction.
+///
+/// It first tries without a pause. That suffices for idle shards, even if their disks are full, and it finds an
+/// unavailable shard before any transaction has to wait.
 async fn open_consistent(
     server: &Arc<Server>,
     shards: &Shards,
     format: Format,
     failures: &mut Failures,
 ) -> Result<Snapshots, ReplyError> {
-    if !shards.copies_need_pause() {
-        let opened = open_known(server, shards, format, None, failures).await?;
-        if opened.states.len() == 1 {
-            return Ok(opened);
-        }
-        // The cluster may have split or finalized its upgrade meanwhile.
-        barrier(&shards.system).await?;
-        if !shards.copies_need_pause() {
-            return Ok(opened);
-        }
+    let opened = open_known(server, shards, format, None, failures).await?;
+    // The caller rejects snapshots that miss a shard.
+    if opened.states.len() == 1 || cursor_of(&opened.states).is_none() {
+        return Ok(opened);
     }
+    // The cluster may have finalized its upgrade meanwhile.
+    barrier(&shards.system).await?;
+    let data = opened.states[1..].to_vec();
+    if !shards.copies_need_pause() || are_at_rest(server, shards, data).await {
+        return Ok(opened);
+    }
+    drop(opened);
     shards
         .copy_while_paused(move |pause| open_known(server, shards, format, pause, failures))
         .await?
+}
+
+/// Whether snapshots of the data shards are all still current and have no locks. They then show one moment, at which no
+/// transaction was applied in part.
+async fn are_at_rest(server: &Server, shards: &Shards, states: Vec<ShardState>) -> bool {
+    let mut checks = Vec::new();
+    for state in states {
+        checks.push(async move {
+            let page = fetch(server, shards, Some(state.first as u16), None).await;
+            is_at_rest(state, page.ok().and_then(|page| page.state))
+        });
+    }
+    !join_all(checks).await.contains(&false)
+}
+
+fn is_at_rest(snapshot: ShardState, latest: Option<ShardState>) -> bool {
+    !snapshot.has_locks && latest == Some(snapshot)
 }
 
 /// Takes snapshots of the system shard and of the shards in the routing table, which may be outdated.
@@ -246,8 +267,19 @@ mod tests {
     use super::*;
 
     fn cursor(ranges: &[(u32, u32)]) -> Option<String> {
-        let state = |&(first, end): &(u32, u32)| ShardState { first, end, index: 7, epoch: 0 };
+        let state =
+            |&(first, end): &(u32, u32)| ShardState { first, end, index: 7, ..Default::default() };
         cursor_of(&Vec::from_iter(ranges.iter().map(state))).map(|it| it.to_string())
+    }
+
+    #[test]
+    fn a_snapshot_needs_a_pause_if_it_has_locks_or_its_shard_has_moved_on() {
+        let idle = ShardState { end: 9, index: 7, ..Default::default() };
+        let locked = ShardState { has_locks: true, ..idle };
+        assert!(is_at_rest(idle, Some(idle)));
+        assert!(!is_at_rest(locked, Some(locked)));
+        assert!(!is_at_rest(idle, Some(ShardState { index: 8, ..idle })));
+        assert!(!is_at_rest(idle, None));
     }
 
     #[test]

@@ -33,7 +33,8 @@ pub type BacklogStream = BoxStream<'static, Result<BacklogPiece, Status>>;
 /// The slots and log index of a state.
 pub(super) fn state_of(view: &View<'_>, epoch: u32) -> ShardState {
     let (slots, index) = (view.slots(), applied_index(view.applied()));
-    ShardState { first: slots.start.into(), end: slots.end.into(), index, epoch }
+    let has_locks = view.has_locks();
+    ShardState { first: slots.start.into(), end: slots.end.into(), index, epoch, has_locks }
 }
 
 pub(super) fn position_of(state: &ShardState) -> Position {
