@@ -99,6 +99,8 @@ pub struct Plan {
     pub(super) courses: Vec<Course>,
     /// Replaces the courses if several shards replay their archives.
     pub(super) cut: Option<Cut>,
+    /// The damage in an archive that has prevented the cut. It fails the replay, but the backup can still be verified.
+    pub(super) damage: Option<Error>,
 }
 
 /// A resolved target, with the truncated last entry if it is a flush in an unsharded cluster.
@@ -134,7 +136,12 @@ impl Repository {
         if last.is_some() {
             plan.courses.iter_mut().for_each(|it| it.last = last.clone());
         }
-        let cut = self.cut_of(&plan).await?;
+        let cut = match self.cut_of(&plan).await {
+            Err(error @ Error::Damaged { .. }) => {
+                return Ok(Plan { portion, damage: Some(error), ..plan });
+            }
+            cut => cut?,
+        };
         if let (Some(portion), Some(cut)) = (&mut portion, &cut) {
             portion.bind_to(cut);
         }
@@ -213,8 +220,16 @@ impl Repository {
             .collect();
         let courses = stream::iter(starts).map(|(shard, at)| self.course(&base, shard, at, goal));
         let courses: Vec<_> = courses.buffered(REQUESTS_MAX).try_collect().await?;
-        let plan =
-            Plan { backup: base.backup, goal, base, scope, portion: None, courses, cut: None };
+        let plan = Plan {
+            backup: base.backup,
+            goal,
+            base,
+            scope,
+            portion: None,
+            courses,
+            cut: None,
+            damage: None,
+        };
         plan.check_is_passed(plan.courses.iter().map(|it| it.is_open && !it.splits))?;
         Ok(plan)
     }

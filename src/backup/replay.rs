@@ -70,8 +70,12 @@ impl Replay<'_> {
 
     /// Fetches and replays the parts that the scope needs. The errors are those of [`Repository::restore`].
     pub async fn run(&self, parts: &[Part]) -> Result<Result<Vec<Replayed>>> {
-        let (backup, mut shards, mut outcome) = (self.plan.backup, Vec::new(), Ok(()));
+        let (backup, mut shards) = (self.plan.backup, Vec::new());
+        let mut outcome: Result<()> = self.plan.damage.clone().map_or(Ok(()), Err);
         for (part, course) in self.needed(parts) {
+            if self.keeps && outcome.is_err() {
+                break;
+            }
             let dir = self.store_dir(course.shard);
             let home = home_of(dir.clone());
             on_disk(&home, |home| std::fs::create_dir_all(home)).await?;
@@ -83,9 +87,6 @@ impl Replay<'_> {
             }
             if outcome.is_ok() {
                 outcome = self.part(&course, fetched).await.map(|more| shards.extend(more));
-            }
-            if self.keeps && outcome.is_err() {
-                break;
             }
             if !self.keeps {
                 self.remove(course.shard).await?;

@@ -1,5 +1,7 @@
 //! Restores of archives that end in the middle of cross-shard transactions. Each transaction adds one key to each half.
 
+use std::ops::ControlFlow;
+
 use super::shards::{LOWER, UPPER, keys};
 use super::*;
 use talus_replication::keyspace::{level, split, users};
@@ -102,6 +104,50 @@ async fn parts_and_verifications_take_outcomes_from_the_state_of_the_primary() {
     assert_eq!(restore_id(&first().await.unwrap()), restore_id(&second));
     world.append(UPPER, 7, &[commit(2, 8)]).await;
     assert_ne!(restore_id(&first().await.unwrap()), restore_id(&second));
+}
+
+#[tokio::test]
+async fn a_part_replays_a_primary_outside_its_range() {
+    let of_upper = |it: Prepare| Prepare { primary: UPPER.0, ..it };
+    let lower = [1, 2].map(|it| entry(2000, Verb::Prepare(of_upper(round(it, "b", 8192))), None));
+    let (last, others) = (of_upper(round(1, "a", 16384)), vec![LOWER.0]);
+    let decision = Verb::Decide(Decide { last, others, parts: 1, ..Decide::default() });
+    let world = archived(&lower, &[entry(3000, decision, Some((LOWER, 6)))]).await;
+    let (_, shards) = world.run(Target::default(), part(1)).await;
+    assert_eq!(keys(&shards), [2]);
+}
+
+#[tokio::test]
+async fn a_damaged_archive_fails_the_replay_but_not_the_backup() {
+    let world = archived(&[decide(1, UPPER, 6)], &[prepare(1)]).await;
+    let log = world.dir.path().join("backups/c/shards/8192").join(LOG);
+    for segment in std::fs::read_dir(log).unwrap() {
+        std::fs::write(segment.unwrap().path(), "garbage").unwrap();
+    }
+    for (sharding, keeps) in [(Sharding::default(), false), (part(1), true)] {
+        let plan = world.repository.plan_with(Target::default(), sharding).await.unwrap();
+        let (seed, meter) = (Seed::begin(&world.scratch()).unwrap(), unlimited());
+        let restored = world.repository.restore(&plan, &seed, keeps, &meter).await;
+        assert!(matches!(restored, Ok(Err(Error::Damaged { .. }))), "{restored:?}");
+        assert_eq!(meter.progress().0 == 0, keeps, "only a verification fetches the backup");
+    }
+}
+
+#[tokio::test]
+async fn a_backward_search_visits_each_entry_once_until_a_gap() {
+    let world = World::new();
+    for (after, count) in [(0, 2), (3, 4), (4, 1), (5, 4)] {
+        world.append(UPPER, after, &vec![level::entry(5); count]).await;
+    }
+    for last in [9, 8, 5] {
+        let mut visited = Vec::new();
+        let visit = |entry: Committed| {
+            visited.push(entry.index);
+            ControlFlow::Continue(())
+        };
+        world.repository.archive(UPPER).read_backwards(last, visit).await.unwrap();
+        assert_eq!(visited, Vec::from_iter((4..=last).rev()));
+    }
 }
 
 #[tokio::test]
