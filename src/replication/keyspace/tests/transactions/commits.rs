@@ -107,6 +107,31 @@ fn a_replica_from_a_snapshot_has_the_locks_and_sweeps_a_late_commit_alike() {
 }
 
 #[test]
+fn votes_and_open_intents_do_not_depend_on_the_grouping_of_entries() {
+    let prepare = |it: Prepare| message(Verb::Prepare(it));
+    let (mut separate, mut log, mut outcomes) = (Shard::new(), Vec::<Committed>::new(), Vec::new());
+    for item in [
+        single("SET b 1 PX 15"),
+        prepare(round(1, 0, &["INCR b", "SETRANGE c 20000 x"])),
+        single("DEL c"),
+        prepare(round(2, 0, &["GET b"])),
+        users::own_item(request("TALUS.SWEEP 9").args),
+        message(commit(1)),
+        users::own_item(request("TALUS.SWEEP 9").args),
+        prepare(round(2, 0, &["INCR b", "APPEND c y"])),
+        prepare(round(2, 1, &["COPY c f"])),
+    ] {
+        log.extend(separate.next_entry(vec![item.clone()]));
+        outcomes.push(vec![BatchOutcome::Applied(separate.apply(vec![item]))]);
+        separate.entry.now_ms += 10;
+    }
+    let (mut grouped, record) = (Shard::new(), detached_record(separate.index));
+    assert_eq!(grouped.keyspace.apply(&log, &|_| record.clone()).unwrap(), outcomes);
+    assert!(grouped.store().has_transactions());
+    assert_eq!(grouped.store().digest().unwrap(), separate.store().digest().unwrap());
+}
+
+#[test]
 fn long_messages_restart_outside_the_consensus_thread() {
     let mut shard = Shard::new();
     shard.run("SETRANGE g 999999 x");
