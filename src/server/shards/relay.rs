@@ -33,6 +33,7 @@ use crate::{Observers, Server};
 use talus_base::clock::now;
 use talus_commands::acl::{Caller, Users};
 use talus_replication::keyspace::{Attempt, Observer};
+use talus_replication::transaction::TxnId;
 
 /// Commits that wait for one node. If it takes them more slowly, its stream ends.
 const WAITING_MAX: usize = 256;
@@ -96,6 +97,10 @@ impl Observer for ShardObserver {
 
     fn called(&self, origin: Origin, caller: &Caller) {
         self.node.called(origin, caller);
+    }
+
+    fn commit_differed(&self, id: TxnId) {
+        self.node.commit_differed(id);
     }
 
     fn wants_fields(&self) -> bool {
