@@ -183,6 +183,20 @@ fn commands_see_earlier_ones_and_an_oversized_copy_aborts_them_all() {
     play(&mut cluster.nodes[0].client().unwrap(), &script);
 }
 
+#[test]
+fn write_restrictions_refuse_commands_that_would_change_nothing() {
+    let cluster = Cluster::start_sharded(1, 2);
+    let node = &cluster.nodes[0];
+    assert_eq!(node.say("SET b 1"), "OK");
+    assert_eq!(node.say("MSETNX a 2 b 2"), "0");
+    assert_eq!(node.say("CONFIG SET maxmemory 1"), "OK");
+    until("a full store", || node.say("MSETNX a 2 b 2").starts_with("OOM"));
+    assert!(node.say("LMPOP 2 a c LEFT").starts_with("Null"));
+    assert_eq!(node.say("CONFIG SET min-replicas-to-write 1"), "OK");
+    until("too few replicas", || node.say("LMPOP 2 a c LEFT").starts_with("NOREPLICAS"));
+    assert_eq!(node.say("SUNION a c"), "");
+}
+
 /// Sends a request, and returns when the node has `blocked` waiting clients.
 fn block(node: &Node, line: &str, blocked: u64) -> Client {
     let mut client = node.client().unwrap();

@@ -28,7 +28,11 @@ pub(super) async fn execute(attempt: &mut Attempt<'_>) -> Result<Reply, Stop> {
             program.add(attempt, call).await?;
         }
     }
-    let steps = std::mem::take(&mut program.steps);
+    let mut steps = std::mem::take(&mut program.steps);
+    if let Some(may_grow) = program.skipped_write {
+        // As in one shard, write restrictions also refuse a command that has nothing to change.
+        steps.push((attempt.primary(), Step { writes: true, may_grow, ..Step::default() }));
+    }
     let replies = if steps.is_empty() { Vec::new() } else { attempt.finish(steps).await? };
     program.complete(replies);
     Ok(match item.transaction {
@@ -87,6 +91,8 @@ struct Program<'c> {
     ending: Vec<(usize, Continuation<Reply>)>,
     /// The replies of the earlier commands.
     replies: Vec<Reply>,
+    /// Set if a write command ended without a write step: whether any such command is denied on OOM.
+    skipped_write: Option<bool>,
 }
 
 impl Program<'_> {
@@ -96,13 +102,16 @@ impl Program<'_> {
             Ok(it) => (spanning::plan(&*attempt, call.db, it, call.request), it.is_denied_on_oom()),
             Err(error) => (Round::done(error.into()), false),
         };
+        let mut is_skipped = call.command.as_ref().is_ok_and(|command| command.is_write());
         loop {
             let Round { parts, then } = round;
             let count = parts.len();
+            is_skipped &= !parts.iter().any(|part| part.writes);
             self.steps.extend(parts.into_iter().map(|part| step(call.db, may_grow, part)));
             match then {
                 Then::Reply(reply) => {
                     self.ending.push((count, reply));
+                    self.skipped_write = self.skipped_write.max(is_skipped.then_some(may_grow));
                     return Ok(());
                 }
                 Then::Round(next) => {
