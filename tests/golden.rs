@@ -85,10 +85,18 @@ fn talus_answers_on_16_shards() {
 }
 
 #[test]
-fn full_size_talus_answers_on_16_shards_in_the_other_modes() {
-    for mode in [Mode::Resp3, Mode::Transaction, Mode::Eval] {
-        Suite::load().run(&mut Sharded::start(), mode);
-    }
+fn full_size_talus_answers_on_16_shards_in_resp3() {
+    Suite::load().run(&mut Sharded::start(), Mode::Resp3);
+}
+
+#[test]
+fn full_size_talus_answers_on_16_shards_within_transactions() {
+    Suite::load().run(&mut Sharded::start(), Mode::Transaction);
+}
+
+#[test]
+fn full_size_talus_answers_on_16_shards_within_lua() {
+    Suite::load().run(&mut Sharded::start(), Mode::Eval);
 }
 
 #[test]

@@ -12,7 +12,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 const [application, name, ...ports] = process.argv.slice(2);
 const staysConnected = name === "connected";
 // Seconds to wait for a message or a result. They may be lost with a connection.
-const timeout = staysConnected ? 30 : 3;
+const timeout = staysConnected ? 30 : Number(process.env.LOST_AFTER_SECONDS ?? 3);
 const require = createRequire(`${process.env.TALUS_CLIENTS}/`);
 
 async function waitFor(what, holds, seconds = timeout) {

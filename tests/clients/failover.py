@@ -26,7 +26,7 @@ APPLICATION, NAME = sys.argv[1:3]
 PORTS = [int(port) for port in sys.argv[3:]]
 STAYS_CONNECTED = NAME == "connected"
 # Seconds to wait for a message or a result. They may be lost with a connection.
-TIMEOUT = 30 if STAYS_CONNECTED else 3
+TIMEOUT = 30 if STAYS_CONNECTED else int(os.environ.get("LOST_AFTER_SECONDS", "3"))
 # As redis-py documents it. Where the connection stays there is nothing to retry, so nothing is hidden.
 BACKOFF, RETRIES = ExponentialBackoff(cap=0.2), 0 if STAYS_CONNECTED else 200
 OPTIONS = {"retry": Retry(BACKOFF, RETRIES), "socket_timeout": 60}

@@ -67,10 +67,15 @@ fn random_sessions_are_answered_alike_on_16_shards() {
     play(Judge::start_sharded, Dialect::Common, 80);
 }
 
-#[needs(redis, redis8, valkey)]
+#[needs(redis, valkey)]
 #[test]
-fn full_size_all_dialects_are_answered_alike_on_16_shards() {
+fn full_size_random_sessions_are_answered_alike_on_16_shards() {
     play(Judge::start_sharded, Dialect::Common, 1100);
+}
+
+#[needs(redis8, valkey)]
+#[test]
+fn full_size_newer_commands_are_answered_alike_on_16_shards() {
     play(Judge::start_sharded, Dialect::Redis8, 500);
     play(Judge::start_sharded, Dialect::Valkey, 400);
 }
