@@ -220,11 +220,14 @@ pub enum Verb {
     /// Ends the pause with this ID.
     #[prost(uint64, tag = "8")]
     Resume(u64),
+    /// Removes the reservations of this ticket, whose request has ended.
+    #[prost(uint64, tag = "9")]
+    Withdraw(u64),
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Message {
-    #[prost(oneof = "Verb", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "Verb", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
     pub verb: Option<Verb>,
     /// A restore may include this message only if it includes these entries. Apply ignores them.
     #[prost(message, repeated, tag = "15")]

@@ -44,7 +44,7 @@ pub enum Vote {
         index: u64,
         parts: u32,
     },
-    /// `Commit`, `Abort` or `Forget` was applied at this index.
+    /// `Commit`, `Abort`, `Forget` or `Withdraw` was applied at this index.
     Done {
         index: u64,
     },

@@ -95,6 +95,10 @@ fn contend<'k>(
     Some(Vote::Conflict { key: key.clone(), may_wait: ticket < oldest })
 }
 
+pub(super) fn withdraw(txn: &mut Txn<'_>, ticket: u64) -> Result<()> {
+    update(txn, |gate| gate.reservations.retain(|it| it.ticket != ticket))
+}
+
 fn hash(key: &Key) -> u64 {
     xxh3_64_with_seed(&key.name, key.db.into())
 }

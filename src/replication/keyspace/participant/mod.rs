@@ -60,6 +60,7 @@ impl Participant<'_> {
                 forget.ids.iter().for_each(|id| txn.delete_system(&rows::name(rows::RECORDS, *id)));
                 Ok(done)
             }
+            Verb::Withdraw(ticket) => gate::withdraw(txn, *ticket).map(|()| done),
             Verb::Pause(pause) => gate::pause(txn, pause),
             Verb::Resume(id) => gate::resume(txn, *id),
         };

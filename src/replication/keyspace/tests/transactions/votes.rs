@@ -69,6 +69,19 @@ fn only_the_oldest_contender_waits_and_it_gets_the_key_next() {
 }
 
 #[test]
+fn a_withdrawn_reservation_delays_nobody() {
+    let mut shard = Shard::new();
+    let increment = |counter| round(counter, 0, &["INCR b"]);
+    accepted(shard.prepare(increment(1)));
+    assert_eq!(shard.prepare(increment(2)), conflict(false));
+    shard.commit(1);
+    shard.send(Verb::Withdraw(9));
+    assert_eq!(shard.prepare(increment(3)), conflict(false));
+    shard.send(Verb::Withdraw(2));
+    assert_eq!(accepted(shard.prepare(increment(3))), [Reply::Integer(2)]);
+}
+
+#[test]
 fn watched_keys_are_checked_and_locked() {
     let mut shard = Shard::new();
     shard.run("SET b 1");
