@@ -45,9 +45,9 @@ pub trait Host {
         Ok(Reply::Bool(true))
     }
 
-    /// The value of `redis.REDIS_VERSION`.
+    /// The value of `redis.REDIS_VERSION`, which also selects the sandbox. The default is that of feature level 4.
     fn redis_version(&self) -> &'static str {
-        resp::REDIS_VERSION
+        redis::FROZEN_VERSION
     }
 
     /// The seed of `math.random`.

@@ -25,7 +25,7 @@ pub struct Globals {
 }
 
 /// Log entries below feature level 5 run in the sandbox of this version, so not even its number of tables may change.
-const FROZEN_VERSION: &str = "7.2.4";
+pub const FROZEN_VERSION: &str = "7.2.4";
 
 /// The metatable that makes an error of a missing variable.
 static STRICT: &[Native] = &[Native("__index", missing)];

@@ -14,7 +14,7 @@ use crate::value::{Text, Value, Values};
 use crate::vm::{Error, Result, Vm};
 use crate::{Abort, Code, Host};
 pub use api::sha1_hex;
-pub use globals::Globals;
+pub use globals::{FROZEN_VERSION, Globals};
 use register::Functions;
 pub use register::{Flags, Registered};
 
