@@ -22,7 +22,6 @@ extern crate self as raft;
 
 mod adapter;
 mod beside;
-mod coalesce;
 mod consensus;
 mod contact;
 pub mod convert;
@@ -61,8 +60,6 @@ mod tests;
 pub mod types;
 mod worker;
 
-#[doc(hidden)]
-pub use coalesce::coalesce_writes;
 pub use consensus::{Consensus, LogStore};
 pub use contact::Lost;
 pub use error::{OpenError, SnapshotError, WriteError};

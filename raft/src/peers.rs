@@ -10,7 +10,6 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use proto::node::v1::consensus_client::ConsensusClient;
@@ -21,7 +20,6 @@ use tonic::codegen::http::Uri;
 use tonic::transport::server::Connected;
 use tonic::transport::{Channel, Endpoint};
 
-use crate::coalesce::Coalescing;
 use crate::options::COMMAND_BYTES_MAX;
 use crate::runtime::for_snapshots;
 use crate::types::Node;
@@ -154,7 +152,10 @@ impl Peers {
             Purpose::Snapshot => for_snapshots(self.handle()).enter(),
             _ => self.handle().enter(),
         };
-        let channel = self.connect(endpoint, purpose);
+        let channel = match &self.0.dial {
+            None => endpoint.connect_lazy(),
+            Some(dial) => endpoint.connect_with_connector_lazy(Dialer(Arc::clone(dial))),
+        };
         channels.insert(key, channel.clone());
         Ok(channel)
     }
@@ -174,31 +175,13 @@ impl Peers {
         Ok(client.max_decoding_message_size(limit).max_encoding_message_size(limit))
     }
 
-    fn connect(&self, endpoint: Endpoint, purpose: Purpose) -> Channel {
-        let timeout = self.0.options.connect_timeout;
-        // Probes are rare and snapshot chunks are large, so they have nothing to combine.
-        let coalesces = !matches!(purpose, Purpose::Probe | Purpose::Snapshot);
-        if let Some(dial) = &self.0.dial {
-            let (endpoint, dialer) = (endpoint.connect_timeout(timeout), Dialer(Arc::clone(dial)));
-            return match coalesces {
-                true => endpoint.connect_with_connector_lazy(Coalescing(dialer)),
-                false => endpoint.connect_with_connector_lazy(dialer),
-            };
-        }
-        let mut tcp = HttpConnector::new();
-        tcp.set_nodelay(true);
-        tcp.set_connect_timeout(Some(timeout));
-        match coalesces {
-            true => endpoint.connect_with_connector_lazy(Coalescing(tcp)),
-            false => endpoint.connect_with_connector_lazy(tcp),
-        }
-    }
-
     fn endpoint(&self, address: &str) -> Option<Endpoint> {
         let options = &self.0.options;
         let endpoint = Endpoint::from_shared(format!("http://{address}")).ok()?;
         Some(
             endpoint
+                .connect_timeout(options.connect_timeout)
+                .tcp_nodelay(true)
                 .http2_keep_alive_interval(options.keepalive)
                 .keep_alive_timeout(options.keepalive_timeout)
                 .keep_alive_while_idle(true)

@@ -223,8 +223,7 @@ impl Parts {
             .add_service(service.server(self.shards.system.peers.message_bytes_max()))
             .add_service(ClusterServer::new(Forwarding(Arc::clone(self))));
         let connections = self.boot.common.network.listen(self.boot.node);
-        let connections = UnboundedReceiverStream::new(connections)
-            .map(|connection| io::Result::Ok(raft::coalesce_writes(connection)));
+        let connections = UnboundedReceiverStream::new(connections).map(io::Result::Ok);
         tokio::spawn(async move {
             server.serve_with_incoming(connections).await.expect("serves");
         });

@@ -44,7 +44,7 @@ pub(crate) fn admitted(
 ) -> impl Stream<Item = io::Result<Box<dyn Wire>>> {
     let admit = move |stream| admit(Arc::clone(&server), stream);
     let accepted = tls::accept(listener, HANDSHAKES_MAX, "a node", admit);
-    ReceiverStream::new(accepted).map(|accepted| Ok(raft::coalesce_writes(accepted.stream)))
+    ReceiverStream::new(accepted).map(|accepted| Ok(accepted.stream))
 }
 
 async fn admit(server: Arc<Server>, mut stream: TcpStream) -> io::Result<Box<dyn Wire>> {
