@@ -17,11 +17,8 @@ use std::time::{Duration, Instant};
 
 use rayon::{ThreadPool, ThreadPoolBuilder};
 
-use crate::batches::BATCHED_KEYS_MIN;
 use crate::collections::look_up;
 use crate::core::Core;
-use crate::fetch::MULTI_GET_ROWS;
-use crate::layout::RowKey;
 use crate::store::Store;
 use crate::txn::Txn;
 use crate::view::View;
@@ -76,11 +73,7 @@ impl ReadTime {
 
     /// How many rows are best read at the same time.
     fn at_once(&self) -> usize {
-        readers_for(self.mean())
-    }
-
-    fn mean(&self) -> Duration {
-        Duration::from_nanos(self.0.load(Ordering::Relaxed).into())
+        readers_for(Duration::from_nanos(self.0.load(Ordering::Relaxed).into()))
     }
 }
 
@@ -111,15 +104,7 @@ impl Txn<'_> {
         let sample = if count >= MANY && core.readers_wanted() == 1 { SAMPLE } else { 0 };
         let are_cheap = lookups.by_ref().take(sample).all(|lookup| lookup.fetch(core));
         if are_cheap && let threads @ 2.. = core.readers_wanted() {
-            let lookups: Vec<_> = lookups.collect();
-            // A MultiGet saves CPU time, but it waits for one block after another.
-            let uses_multi_get = lookups.len() >= BATCHED_KEYS_MIN
-                && core.read_time.mean() < FROM_DISK
-                && lookups.iter().all(|it| it.name.is_none());
-            match uses_multi_get {
-                true => fetch_keys(core, &lookups, threads),
-                false => fetch_all(core, &lookups, threads),
-            }
+            fetch_all(core, &lookups.collect::<Vec<_>>(), threads);
         }
     }
 }
@@ -170,18 +155,6 @@ fn fetch_all(core: &Core, lookups: &[Lookup<'_>], threads: usize) {
     let fetch =
         |at: usize| !is_cached(at) && lookups[at].fetch(core) && begun.elapsed() <= TIME_MAX;
     core.readers.run(false, threads, 0..lookups.len(), fetch);
-}
-
-/// As [`fetch_all`] for lookups of keys alone, with MultiGets of neighboring keys.
-fn fetch_keys(core: &Core, lookups: &[Lookup<'_>], threads: usize) {
-    let started = Instant::now();
-    let missing = core.missing(lookups.iter().map(|it| (it.db, &it.key[..])));
-    let mut keys: Vec<&[u8]> = missing.iter().map(RowKey::bytes).collect();
-    keys.sort_unstable();
-    keys.dedup();
-    let groups: Vec<_> = keys.chunks(MULTI_GET_ROWS).collect();
-    let fetch = |at: usize| core.cache_keys(groups[at]) && started.elapsed() <= TIME_MAX;
-    core.readers.run(false, threads, 0..groups.len(), fetch);
 }
 
 /// Threads that wait for rows, for all stores of a node. There are none until they are needed.
@@ -252,36 +225,6 @@ mod tests {
         let lookup = Lookup { db: 0, key: b"hash".into(), name: Some(b"field"), score: None };
         store.begin().read_ahead(MANY, std::iter::repeat_n(lookup, MANY));
         assert!(store.core.counters.rocks_reads.load(Ordering::Relaxed) <= AT_ONCE as u64);
-    }
-
-    #[test]
-    fn multi_gets_read_each_clean_key_once() {
-        let dir = tempfile::tempdir().unwrap();
-        let options = Options { background: false, ..Options::default() };
-        let store = Store::open(dir.path(), &options, &Shared::new(64 << 20)).unwrap();
-        let set = |db: u32, keys: Range<u8>, value: u8| {
-            let mut txn = store.begin();
-            txn.select(db);
-            keys.for_each(|key| txn.set_string(&[key], &[key, value], None).unwrap());
-            store.commit(txn, Default::default()).unwrap();
-        };
-        (0..2_u8).for_each(|db| set(db.into(), 0..50, db));
-        store.flush().unwrap();
-        store.clear_cache();
-        set(0, 0..10, 9);
-        let lookup = |db, key: u8| Lookup { db, key: vec![key].into(), name: None, score: None };
-        let lookups =
-            Vec::from_iter((0..50).flat_map(|key| [0, 1, 1, 2].map(|db| lookup(db, key))));
-        let reads = || store.core.counters.rocks_reads.load(Ordering::Relaxed);
-        let before = reads();
-        fetch_keys(&store.core, &lookups, 2);
-        assert_eq!(reads() - before, 90);
-        for (db, keys, value) in [(0, 0..10_u8, 9_u8), (0, 10..50, 0), (1, 0..50, 1)] {
-            for key in keys {
-                assert_eq!(store.view(db, 0).string(&[key]).unwrap().unwrap()[..], [key, value]);
-            }
-        }
-        assert_eq!(reads() - before, 90);
     }
 
     #[test]

@@ -82,9 +82,6 @@ struct Part {
     rows: Slots<Cached>,
     bytes: usize,
     hand: usize,
-    /// One bit for each recently declined row, by its hash, and the number of set bits.
-    declined: Vec<u8>,
-    declined_count: usize,
     hits: u64,
     misses: u64,
     evicted: u64,
@@ -168,20 +165,6 @@ impl Cache {
             old
         };
         drop(old);
-    }
-
-    /// As [`Cache::put`], for a row that no reader is waiting for. A new row evicts others only if it was offered
-    /// recently.
-    pub fn offer(&self, owner: Owner, hash: u64, row: &Row) {
-        let is_wanted = {
-            let (mut part, hash) = self.part(owner, hash);
-            part.bytes + row.charge() <= self.part_bytes_max
-                || part.rows.get(hash.into(), |cached| cached.is(owner, row.key())).is_some()
-                || part.was_offered(hash)
-        };
-        if is_wanted {
-            self.put(owner, hash, row);
-        }
     }
 
     /// Forgets the row that has the same key as this one.
@@ -273,19 +256,6 @@ impl Store {
 }
 
 impl Part {
-    /// Records an offer and returns whether it is a repeat. The history restarts when it has as many rows as the part.
-    fn was_offered(&mut self, hash: u32) -> bool {
-        let bytes = self.rows.places();
-        if self.declined.len() != bytes || self.declined_count > self.rows.len() {
-            (self.declined, self.declined_count) = (vec![0; bytes], 0);
-        }
-        let (byte, bit) = (&mut self.declined[hash as usize / 8 % bytes], 1_u8 << (hash % 8));
-        let is_repeat = *byte & bit != 0;
-        *byte |= bit;
-        self.declined_count += usize::from(!is_repeat);
-        is_repeat
-    }
-
     fn put(&mut self, owner: Owner, hash: u32, row: &Row) -> Option<Row> {
         self.bytes += row.charge();
         let is_same = |cached: &Cached| cached.owner() == owner && cached.row == *row;
@@ -391,25 +361,6 @@ mod tests {
         }
         let stats = cache.stats();
         assert!(stats.rows > 4000 && stats.evicted > 90_000, "{stats:?}");
-    }
-
-    #[test]
-    fn a_full_cache_admits_repeated_offers_and_replaces_cached_rows() {
-        let (cache, owner) = (Cache::new(1 << 20), Owner::new(1, Column::Meta));
-        let offer =
-            |key: &[u8], byte: u8| cache.offer(owner, hash(key), &Row::of(key, &[byte; 100]));
-        offer(b"early", 0);
-        assert!(get(&cache, owner, b"early").is_some());
-        (0..50_000_u32).for_each(|number| offer(&number.to_be_bytes(), 0));
-        let stats = cache.stats();
-        assert!(stats.rows > 4000 && stats.evicted < 5000, "{stats:?}");
-        // The history may restart between two offers.
-        (0..5).for_each(|_| offer(b"late", 1));
-        assert_eq!(get(&cache, owner, b"late"), Some(vec![1; 100]));
-        for key in (0..5000_u32).map(u32::to_be_bytes) {
-            offer(&key, 2);
-            assert_ne!(get(&cache, owner, &key), Some(vec![0; 100]));
-        }
     }
 
     #[test]

@@ -39,7 +39,6 @@ use crate::mirror::{Mirror, is_mirrored};
 use crate::options::{Open, Options, Shared};
 use crate::overlay::Overlay;
 use crate::pace::Pace;
-use crate::probes::Probes;
 use crate::rocks::Looked;
 use crate::root::Root;
 use crate::row::{Column, Row, hash};
@@ -139,7 +138,6 @@ pub(crate) struct Core {
     pub next_deadline: Mutex<Option<(u64, Option<Millis>)>>,
     pub readers: Readers,
     pub read_time: ReadTime,
-    pub probes: Probes,
     /// Keys in spaces that died since their rows were last collected.
     pub dead_keys: AtomicU64,
     /// Rows that were deleted since then.
@@ -158,7 +156,7 @@ pub(crate) struct Core {
     /// The rows of all other slots than these are collected.
     pub only_slots: Mutex<Range<u16>>,
     pub pace: Pace,
-    pub open: Open,
+    open: Open,
     /// Snapshots that are being read.
     pub held: Held,
     fault: OnceLock<Error>,
@@ -198,7 +196,6 @@ impl Core {
             next_deadline: Mutex::default(),
             readers: shared.readers.clone(),
             read_time: ReadTime::default(),
-            probes: Probes::default(),
             dead_keys: AtomicU64::new(0),
             deleted: Deleted::default(),
             collections_asked: AtomicU64::new(0),

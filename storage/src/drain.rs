@@ -259,9 +259,6 @@ impl Core {
         let is_huge = frozen.dirty.bytes > self.options.memtable_bytes;
         **spare = frozen.dirty;
         spare.clear();
-        if let Some(rocks) = self.rocks.if_open() {
-            rocks.limit_whole_filters(self.open.count());
-        }
         if is_huge {
             // RocksDB flushes a full memtable only at the next write, which an idle store does not make.
             self.with_room(|| self.rocks.writable()?.write(WriteBatch::default()))?;
@@ -395,12 +392,8 @@ impl Core {
             let (owner, mut later) = (self.usual_owner(column), rows().skip(PREFETCHED_MAX));
             for (hash, row) in rows() {
                 later.next().inspect(|(hash, _)| self.cache.prefetch(owner, *hash));
-                match column {
-                    _ if !self.is_live(frozen, column, row) => {}
-                    Column::Meta if !self.options.is_loading => {
-                        self.cache.offer(self.owner(column, row.key()), *hash, row);
-                    }
-                    _ => self.settle(column, *hash, row),
+                if self.is_live(frozen, column, row) {
+                    self.settle(column, *hash, row);
                 }
             }
         }

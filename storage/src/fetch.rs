@@ -6,8 +6,6 @@
 //! * No lock is held while a file is read, so a row may be outdated when it arrives. It is used or cached only if it is
 //!   not dirty and no write-back has ended since before the read.
 
-use std::time::Instant;
-
 use bytes::Bytes;
 
 use crate::core::{Core, Counters, Published};
@@ -18,7 +16,7 @@ use crate::steps::RowInFile;
 use crate::store::Store;
 
 /// The rows of one MultiGet, which holds all of their blocks.
-pub(crate) const MULTI_GET_ROWS: usize = 16;
+const AT_ONCE: usize = 16;
 /// A longer value is not copied out of its block, because no budget covers a fetch.
 const COPIED_BYTES_MAX: usize = 64 << 10;
 /// The memory of the rows that one reader keeps. Further rows reach it through the caches.
@@ -29,7 +27,7 @@ const KEPT_BYTES_MAX: usize = 64 << 10;
 #[derive(Default)]
 pub struct Fetched {
     /// The ID of the store and its number of write-backs before the rows were read.
-    version: Option<(u32, u64)>,
+    version: (u32, u64),
     /// Sorted by key.
     rows: Vec<Row>,
     bytes: usize,
@@ -38,12 +36,7 @@ pub struct Fetched {
 impl Fetched {
     /// Whether its rows are those of a committed state, except for the rows that are dirty there.
     pub(crate) fn applies_to(&self, core: &Core, published: &Published) -> bool {
-        !self.rows.is_empty() && self.version == Some((core.id, published.drains))
-    }
-
-    /// Whether the reader has not fetched anything yet.
-    pub(crate) fn is_unused(&self) -> bool {
-        self.version.is_none()
+        !self.rows.is_empty() && self.version == (core.id, published.drains)
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Option<&Row> {
@@ -53,19 +46,18 @@ impl Fetched {
     /// Prepares for another fetch by dropping outdated and unwanted rows.
     fn renew(&mut self, core: &Core, is_wanted: impl Fn(&[u8]) -> bool) {
         let version = (core.id, core.read().drains);
-        let is_current = self.version.replace(version) == Some(version);
+        let is_current = std::mem::replace(&mut self.version, version) == version;
         self.rows.retain(|row| is_current && is_wanted(row.key()));
         self.bytes = self.rows.iter().map(Row::charge).sum();
     }
 
-    /// Adds a row if it fits, and returns whether it does.
-    fn keep(&mut self, row: &Row) -> bool {
+    /// Adds a row if it fits.
+    fn keep(&mut self, row: &Row) {
         let fits = self.bytes + row.charge() <= KEPT_BYTES_MAX;
         if fits && let Err(at) = self.rows.binary_search(row) {
             self.rows.insert(at, row.clone());
             self.bytes += row.charge();
         }
-        fits
     }
 }
 
@@ -76,7 +68,7 @@ impl Store {
     }
 
     /// Reads a row and the rows of `keys` for [`crate::View::use_fetched`]. If a request needs another fetch, that one
-    /// `is_retry`: it keeps the earlier rows and caches all that it reads, so the request makes progress.
+    /// `is_retry`: it keeps the earlier rows, so the request makes progress.
     #[doc(hidden)]
     pub fn fetch_into(
         &self,
@@ -87,7 +79,7 @@ impl Store {
         is_retry: bool,
     ) -> Result<()> {
         let core = &*self.core;
-        let missing = core.missing(keys.iter().map(|key| (db, &key[..])));
+        let missing = core.missing(db, keys);
         let mut missing: Vec<&[u8]> = missing.iter().map(RowKey::bytes).collect();
         missing.extend((row.column == Column::Meta).then_some(&row.key[..]));
         missing.sort_unstable();
@@ -96,71 +88,41 @@ impl Store {
             .renew(core, |key| is_retry || missing.binary_search_by(|it| (**it).cmp(key)).is_ok());
         missing.retain(|key| fetched.get(key).is_none());
         if row.column != Column::Meta {
-            core.fetch(row.column, &[&row.key[..]], true, fetched)?;
+            core.fetch(row.column, &[&row.key[..]], fetched)?;
         }
-        missing
-            .chunks(MULTI_GET_ROWS)
-            .try_for_each(|keys| core.fetch(Column::Meta, keys, is_retry, fetched))
+        missing.chunks(AT_ONCE).try_for_each(|keys| core.fetch(Column::Meta, keys, fetched))
     }
 }
 
 impl Core {
-    /// The rows for which RocksDB would be asked, among those of keys with their databases.
-    pub fn missing<'k>(&self, keys: impl Iterator<Item = (u32, &'k [u8])>) -> Vec<RowKey> {
-        let rows = keys.filter_map(|(db, key)| {
-            let published = self.read();
-            let row = RowKey::meta(published.root.space(db)?.id, key);
-            let hash = hash(row.bytes());
-            let is_missing = !published.lacks(Column::Meta, hash)
-                && published.dirty(Column::Meta, hash, row.bytes()).is_none()
-                && self.cached(Column::Meta, hash, row.bytes()).is_none();
-            is_missing.then_some(row)
-        });
-        rows.collect()
+    /// The rows of keys for which RocksDB would be asked.
+    fn missing(&self, db: u32, keys: &[Bytes]) -> Vec<RowKey> {
+        let Some(space) = self.read().root.space(db).map(|space| space.id) else { return vec![] };
+        let is_missing = |row: &RowKey| {
+            let (key, hash, published) = (row.bytes(), hash(row.bytes()), self.read());
+            !published.lacks(Column::Meta, hash)
+                && published.dirty(Column::Meta, hash, key).is_none()
+                && self.cached(Column::Meta, hash, key).is_none()
+        };
+        keys.iter().map(|key| RowKey::meta(space, key)).filter(is_missing).collect()
     }
 
-    /// Reads sorted rows of `meta` into the row cache. Returns false at a long row or a fault, which are left to the
-    /// lookup that needs the row.
-    pub fn cache_keys(&self, keys: &[&[u8]]) -> bool {
-        let drains = self.read().drains;
-        let Ok(rocks) = self.rocks.readable() else { return false };
-        Counters::add(&self.counters.rocks_reads, keys.len() as u64);
-        let started = Instant::now();
-        let values = rocks.get_all(Column::Meta, keys, false);
-        // One sample, so that a single preemption does not look like a slow disk.
-        self.read_time.note(started.elapsed() / keys.len().max(1) as u32);
-        for (key, value) in keys.iter().zip(values) {
-            match value {
-                Ok(Some(value)) if value.len() <= COPIED_BYTES_MAX => {
-                    self.cache_if_current(Column::Meta, &Row::of(key, &value), drains, false);
-                }
-                Ok(None) => {}
-                _ => return false,
-            }
-        }
-        true
-    }
-
-    /// Reads sorted keys. Unless it `must_cache`, the caches may decline what the reader keeps.
-    fn fetch(
-        &self,
-        column: Column,
-        keys: &[&[u8]],
-        must_cache: bool,
-        fetched: &mut Fetched,
-    ) -> Result<()> {
+    /// Reads sorted keys into the caches and `fetched`.
+    fn fetch(&self, column: Column, keys: &[&[u8]], fetched: &mut Fetched) -> Result<()> {
         let drains = self.read().drains;
         Counters::add(&self.counters.rocks_reads, keys.len() as u64);
         let rocks = self.rocks.readable()?;
-        for (key, value) in keys.iter().zip(rocks.get_all(column, keys, must_cache)) {
+        for (key, value) in keys.iter().zip(rocks.get_all(column, keys)) {
             let row = match value? {
                 Some(value) if value.len() > COPIED_BYTES_MAX => continue,
                 Some(value) => Row::of(key, &value),
                 None => Row::absent(key),
             };
-            let is_kept = column == Column::Meta && fetched.keep(&row);
+            if column == Column::Meta {
+                fetched.keep(&row);
+            }
             if row.is_present() {
-                self.cache_if_current(column, &row, drains, is_kept && !must_cache);
+                self.cache_if_current(column, &row, drains);
             }
         }
         Ok(())
@@ -168,13 +130,10 @@ impl Core {
 
     /// Caches a row that was read after `drains` write-backs. If RocksDB has received a newer version since, that is
     /// still among the frozen rows, or its write-back has ended.
-    fn cache_if_current(&self, column: Column, row: &Row, drains: u64, is_optional: bool) {
+    fn cache_if_current(&self, column: Column, row: &Row, drains: u64) {
         let (hash, published) = (hash(row.key()), self.read());
         if published.drains == drains && published.dirty(column, hash, row.key()).is_none() {
-            match is_optional {
-                true => self.cache.offer(self.owner(column, row.key()), hash, row),
-                false => self.settle(column, hash, row),
-            }
+            self.settle(column, hash, row);
         }
     }
 }
@@ -266,8 +225,8 @@ mod tests {
     #[test]
     fn a_reader_keeps_a_bounded_amount() {
         let mut fetched = Fetched::default();
-        let kept = (0..100_u8).filter(|it| fetched.keep(&Row::of(&[*it], &[0; 10_000]))).count();
-        assert_eq!((kept, fetched.rows.len()), (6, 6));
+        (0..100_u8).for_each(|it| fetched.keep(&Row::of(&[it], &[0; 10_000])));
+        assert_eq!(fetched.rows.len(), 6);
     }
 
     #[test]
@@ -281,13 +240,13 @@ mod tests {
         let old = old.expect("reads").expect("is there");
         set(&store, b"key", b"new");
         store.clear_cache();
-        store.core.cache_if_current(Column::Meta, &old, drains, false);
+        store.core.cache_if_current(Column::Meta, &old, drains);
         assert!(
             store.core.cached(Column::Meta, hash(old.key()), old.key()).is_none(),
             "it is dirty"
         );
         store.drain().expect("drains");
-        store.core.cache_if_current(Column::Meta, &old, drains, false);
+        store.core.cache_if_current(Column::Meta, &old, drains);
         assert_eq!(get(&store, b"key"), "new");
     }
 }

@@ -28,6 +28,9 @@ const DIRTY_BYTES_MAX: usize = 32 * MIB;
 /// Enough for four million keys; with more of them it says less often that there is none.
 const FILTER_OF_KEYS_BYTES_MAX: usize = 8 * MIB;
 
+/// Index and filter of a file that is full of small rows.
+const FILTER_BYTES_MAX: usize = MIB;
+
 /// Default limit of table files that one store keeps open.
 pub const OPEN_FILES_MAX: usize = 512;
 /// With fewer open files, one lookup through all levels would close files that the next one needs.
@@ -193,6 +196,11 @@ impl Shared {
         (self.open_files)(stores).max(OPEN_FILES_MIN)
     }
 
+    /// Whether the block cache can pin the indexes and filters of all open files of `stores` stores.
+    pub(crate) fn holds_all_filters(&self, stores: usize) -> bool {
+        self.budget.blocks / stores >= self.open_files(stores) * FILTER_BYTES_MAX
+    }
+
     /// For a store that is open only for a moment: at its end it would look for its rows among those of all others.
     #[must_use]
     pub fn without_cache(self) -> Self {
@@ -222,6 +230,16 @@ mod tests {
 
     fn shared() -> Shared {
         Shared::of(Budget { blocks: 1024 * MIB, ..Budget::divide(8 * MIB) })
+    }
+
+    #[test]
+    fn filters_are_pinned_only_if_those_of_all_stores_fit() {
+        let shared = shared();
+        assert_eq!(
+            [1, 2, 3, 64].map(|it| shared.holds_all_filters(it)),
+            [true, true, false, false]
+        );
+        assert!(!shared.with_open_files(|_| 2000).holds_all_filters(1));
     }
 
     #[test]

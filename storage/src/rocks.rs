@@ -22,10 +22,9 @@ use rocksdb::{
 };
 
 use crate::ahead::CORES;
-use crate::blocks::{Partitioning, blocks};
+use crate::blocks::blocks;
 use crate::collections;
 use crate::error::{Error, Result, damaged};
-use crate::fill::Fill;
 use crate::garbage::{DeadSpaces, DropDeadSpaces};
 use crate::layout::{FORMAT, FORMAT_KEY, ROOT_KEY};
 use crate::options::{INSERT_HINT, MIB, Options, Shared};
@@ -68,13 +67,11 @@ const FAMILIES: [&str; 5] = [
 pub(crate) struct Rocks {
     db: DB,
     reads: ReadOptions,
-    fill: Fill,
     /// Of what is in memory.
     looks: ReadOptions,
     writes: WriteOptions,
     pace: Pace,
     pub access: Access,
-    pub partitioning: Partitioning,
 }
 
 /// What a database is opened for. Each includes those before it.
@@ -108,10 +105,8 @@ impl Rocks {
         if options.background {
             provide_threads()?;
         }
-        let partitioning = Partitioning::of(dir, options, shared);
-        let families = FAMILIES.map(|name| {
-            ColumnFamilyDescriptor::new(name, family(name, options, shared, &partitioning, dead))
-        });
+        let families = FAMILIES
+            .map(|name| ColumnFamilyDescriptor::new(name, family(name, options, shared, dead)));
         let database = database(access, options, shared);
         let db = match access {
             Access::Read => DB::open_cf_descriptors_read_only(&database, dir, families, false)?,
@@ -123,17 +118,7 @@ impl Rocks {
         let mut writes = WriteOptions::default();
         writes.disable_wal(true);
         let (reads, looks) = (ReadOptions::default(), reads_of_memory());
-        let fill = Fill::new(shared);
-        let rocks = Self {
-            db,
-            reads,
-            fill,
-            looks,
-            writes,
-            pace: shared.pace.clone(),
-            access,
-            partitioning,
-        };
+        let rocks = Self { db, reads, looks, writes, pace: shared.pace.clone(), access };
         rocks.check_format()?;
         Ok(rocks)
     }
@@ -151,22 +136,16 @@ impl Rocks {
 
     /// The value of a row.
     pub fn get(&self, column: Column, key: &[u8]) -> Result<Option<DBPinnableSlice<'_>>> {
-        let reads = self.fill.bypass(column).unwrap_or(&self.reads);
-        Ok(self.db.get_pinned_cf_opt(self.family(column), key, reads)?)
+        Ok(self.db.get_pinned_cf_opt(self.family(column), key, &self.reads)?)
     }
 
-    /// The values of several rows, whose keys are in order. If it `must_cache`, their blocks enter the block cache.
+    /// The values of several rows, whose keys are in order.
     pub fn get_all(
         &self,
         column: Column,
         keys: &[&[u8]],
-        must_cache: bool,
     ) -> impl Iterator<Item = Result<Option<DBPinnableSlice<'_>>>> {
-        let reads = self.fill.bypass(column).filter(|_| !must_cache).unwrap_or(&self.reads);
-        let values = match keys {
-            [key] => vec![self.db.get_pinned_cf_opt(self.family(column), key, reads)],
-            _ => self.db.batched_multi_get_cf_opt(self.family(column), keys, true, reads),
-        };
+        let values = self.db.batched_multi_get_cf_opt(self.family(column), keys, true, &self.reads);
         values.into_iter().map(|value| Ok(value?))
     }
 
@@ -339,14 +318,10 @@ impl Rocks {
 
     /// Has RocksDB begin no compactions by itself, or do so again. Without them it slows no writes down.
     pub fn pause_compactions(&self, is_paused: bool) {
-        self.set_option("disable_auto_compactions", if is_paused { "true" } else { "false" });
-    }
-
-    /// Changes an option of all column families.
-    pub fn set_option(&self, option: &str, value: &str) {
+        let option = [("disable_auto_compactions", if is_paused { "true" } else { "false" })];
         for name in FAMILIES {
             // It holds even if there is no room to note it in a file, which we never read.
-            let _ = self.db.set_options_cf(self.named(name), &[(option, value)]);
+            let _ = self.db.set_options_cf(self.named(name), &option);
         }
     }
 
@@ -530,7 +505,6 @@ fn family(
     name: &str,
     options: &Options,
     shared: &Shared,
-    partitioning: &Partitioning,
     dead: &Arc<ArcSwap<DeadSpaces>>,
 ) -> rocksdb::Options {
     let extra = format!("bottommost_file_compaction_delay={LOWEST_FILES_REST_S};{INSERT_HINT}");
@@ -542,7 +516,7 @@ fn family(
     // To find one row a whole block is unpacked, so that must be cheap where rows are read one at a time.
     let is_read_by_row = name == Column::Meta.name() || has_pages;
     let block_bytes = if is_read_by_row { 4 << 10 } else { 8 << 10 };
-    family.set_block_based_table_factory(&blocks(partitioning, shared, block_bytes));
+    family.set_block_based_table_factory(&blocks(options, shared, block_bytes));
     let memtable_bytes = options.memtable_bytes_within(shared.budget());
     family.set_write_buffer_size(memtable_bytes);
     // The first block is taken at once, and the more stores there are, the more of them are idle.

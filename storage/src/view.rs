@@ -51,8 +51,6 @@ pub struct View<'a> {
     rocks: OnceCell<Arc<Rocks>>,
     reads: LazyReadState,
     fetched: Option<&'a Fetched>,
-    /// See [`crate::probes`].
-    may_skip_probes: bool,
     db: Cell<u32>,
     space: Cell<Option<u32>>,
     clock: Millis,
@@ -128,7 +126,6 @@ impl<'a> View<'a> {
             rocks: OnceCell::new(),
             reads: OnceCell::new(),
             fetched: None,
-            may_skip_probes: false,
             db: Cell::new(db),
             space: Cell::default(),
             clock,
@@ -151,7 +148,6 @@ impl<'a> View<'a> {
         let applies =
             matches!(&self.source, Source::Published(it) if fetched.applies_to(self.core, it));
         self.fetched = applies.then_some(fetched);
-        self.may_skip_probes = fetched.is_unused() && self.steps().spares_files();
     }
 
     /// The database this view looks into.
@@ -444,9 +440,6 @@ impl<'a> View<'a> {
         }
         match &self.source {
             Source::Snapshot(snapshot) => snapshot.row(column, key),
-            _ if self.may_skip_probes && column == Column::Meta => {
-                self.core.key_before_fetch(hash, key, self.steps())
-            }
             _ => self.core.clean(column, hash, key, self.steps()),
         }
     }
