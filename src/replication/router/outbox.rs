@@ -162,15 +162,16 @@ impl Outbox {
         self.waiting_tickets.push_back(Ticket { replies, bytes, trace });
     }
 
-    /// Makes a batch of the held writes, which keeps `round` until it is answered. A shard without a leader or with
-    /// a full window makes no batch, so the next round does not wait for it.
+    /// Makes a batch of the held writes, which keeps `round` until it is answered. The next round does not wait for
+    /// a shard that has a late batch, or that makes none because it has no leader or a full window.
     pub(super) fn release(&mut self, round: Unanswered) {
         self.is_held = false;
         let earlier = self.flights.len();
         if self.route.is_some() {
             self.board();
         }
-        if self.flights.len() > earlier {
+        let is_late = self.flights.iter().filter_map(|f| f.round.as_ref()).any(Unanswered::is_late);
+        if self.flights.len() > earlier && !is_late {
             self.flights.iter_mut().for_each(|flight| drop(flight.round.take()));
             self.flights[earlier].round = Some(round);
         }

@@ -4,13 +4,13 @@
 //! fsync. Writes therefore stay in their outboxes while the previous round is in flight, and then leave together.
 //!
 //! Invariants
-//! * A round never waits for the last unanswered shard, so one slow shard delays no other.
-//! * A write is held for at most [`WAIT_MAX`] and one scheduler turn. Batches that outlast a wait are not awaited again.
+//! * One slow shard at most doubles the length of a round, and is not awaited again until it answers the late batch.
+//! * A write is held for at most [`WAIT_MAX`] and [`GATHER_TURNS`] scheduler turns.
 //! * [`Router::submit`] waits for no round, and sends the held writes of its shard first.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -26,9 +26,12 @@ use talus_base::telemetry::traces::Parent;
 /// A round with this many commands per shard does not wait for the previous one.
 const ENOUGH_FOR_A_SHARD: usize = ENOUGH_COMMANDS / 4;
 
-/// The work of a round grows with its shards. A fixed wait would expire under load and make the entries smaller.
-const WAIT_PER_SHARD: Duration = Duration::from_millis(2);
-const WAIT_MAX: Duration = Duration::from_millis(20);
+/// With fewer concurrent writes, hardly any would share an entry, so waiting only adds latency.
+const CONCURRENT_WRITES_MIN: usize = 8;
+/// A shorter wait would expire under load and make the entries smaller.
+const WAIT_MAX: Duration = Duration::from_millis(50);
+/// Scheduler turns before a round, in which connections send their replies and submit their next writes.
+const GATHER_TURNS: usize = 3;
 
 /// The rounds of one node. A cheap handle.
 #[derive(Clone, Default)]
@@ -48,6 +51,8 @@ struct State {
 #[derive(Debug, Default)]
 struct InFlight {
     shards: AtomicUsize,
+    /// Whether the wait for these shards has timed out.
+    is_late: AtomicBool,
     /// Signals that a shard has answered or that the next round is large enough.
     changed: Notify,
 }
@@ -60,6 +65,11 @@ impl Unanswered {
     fn new(in_flight: &Arc<InFlight>) -> Self {
         in_flight.shards.fetch_add(1, SeqCst);
         Self(Arc::clone(in_flight))
+    }
+
+    /// Whether a round has stopped waiting for this answer.
+    pub(super) fn is_late(&self) -> bool {
+        self.0.is_late.load(SeqCst)
     }
 }
 
@@ -124,6 +134,11 @@ impl State {
         self.commands >= ENOUGH_COMMANDS.max(ENOUGH_FOR_A_SHARD * self.routers.len())
     }
 
+    /// Unanswered shards count too: rounds that do not wait stay small under any load.
+    fn is_lightly_loaded(&self) -> bool {
+        self.commands + self.in_flight.shards.load(SeqCst) < CONCURRENT_WRITES_MIN
+    }
+
     fn take_round(&mut self) -> Option<(Vec<Router>, Arc<InFlight>)> {
         self.commands = 0;
         self.is_running = !self.routers.is_empty();
@@ -136,39 +151,51 @@ async fn run(state: Arc<Mutex<State>>) {
     loop {
         let has_enough = state.lock().has_enough();
         if !has_enough {
-            // Lets all ready connections submit.
-            yield_now().await;
+            for _ in 0..GATHER_TURNS {
+                yield_now().await;
+            }
         }
-        let round = state.lock().take_round();
+        let (is_lightly_loaded, round) = {
+            let mut state = state.lock();
+            (state.is_lightly_loaded(), state.take_round())
+        };
         let Some((routers, in_flight)) = round else { return };
         let is_shared = routers.len() > 1;
         for router in routers {
             router.release(Unanswered::new(&in_flight), is_shared);
         }
-        await_round(&state, &in_flight).await;
+        if !is_lightly_loaded {
+            await_round(&state, &in_flight).await;
+        }
         tokio::task::coop::consume_budget().await;
     }
 }
 
 /// Waits until the next round may leave.
 async fn await_round(state: &Mutex<State>, in_flight: &InFlight) {
-    let sent = Instant::now();
+    // No other shard shows how long a single one should take.
+    if in_flight.shards.load(SeqCst) <= 1 {
+        return;
+    }
+    let (sent, mut limit) = (Instant::now(), WAIT_MAX);
     loop {
         let changed = in_flight.changed.notified();
-        let limit = wait_limit(in_flight.shards.load(SeqCst));
-        if limit.is_zero() || state.lock().has_enough() {
+        let shards = in_flight.shards.load(SeqCst);
+        if shards == 0 || state.lock().has_enough() {
             return;
         }
+        limit = wait_limit(limit, shards, sent.elapsed());
         if timeout_at(sent + limit, changed).await.is_err() {
+            in_flight.is_late.store(true, SeqCst);
             state.lock().in_flight = Arc::default();
             return;
         }
     }
 }
 
-/// How long after a round the next one leaves, if this many shards have not answered.
-fn wait_limit(shards: usize) -> Duration {
-    (WAIT_PER_SHARD * shards.saturating_sub(1) as u32).min(WAIT_MAX)
+/// Lowers the `limit` of a round once only one shard is unanswered: it gets as long again as the others took.
+fn wait_limit(limit: Duration, shards: usize, elapsed: Duration) -> Duration {
+    if shards == 1 { limit.min(elapsed * 2) } else { limit }
 }
 
 #[cfg(test)]
@@ -187,23 +214,47 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_round_waits_for_all_shards_but_the_slowest() {
+    async fn a_round_waits_for_all_shards() {
         // The test never yields, so no timer fires.
         let (state, in_flight, mut unanswered) = with_unanswered(16);
         let mut wait = std::pin::pin!(await_round(&state, &in_flight));
         assert_eq!(wait.as_mut().now_or_never(), None);
         unanswered.truncate(2);
         assert_eq!(wait.as_mut().now_or_never(), None);
-        unanswered.truncate(1);
+        unanswered.clear();
         assert_eq!(wait.now_or_never(), Some(()));
+    }
+
+    #[test]
+    fn the_last_shard_at_most_doubles_a_round() {
+        let ms = Duration::from_millis;
+        assert_eq!(wait_limit(WAIT_MAX, 2, ms(3)), WAIT_MAX);
+        assert_eq!(wait_limit(WAIT_MAX, 1, ms(3)), ms(6));
+        assert_eq!(wait_limit(ms(6), 1, ms(5)), ms(6));
+        assert_eq!(wait_limit(WAIT_MAX, 1, ms(40)), WAIT_MAX);
+    }
+
+    #[tokio::test]
+    async fn a_single_shard_is_not_awaited() {
+        let (state, in_flight, _unanswered) = with_unanswered(1);
+        assert_eq!(await_round(&state, &in_flight).now_or_never(), Some(()));
+    }
+
+    #[test]
+    fn load_counts_held_commands_and_unanswered_shards() {
+        for (commands, shards, is_light) in [(1, 3, true), (1, 7, false), (8, 0, false)] {
+            let (state, _, _unanswered) = with_unanswered(shards);
+            state.lock().commands = commands;
+            assert_eq!(state.lock().is_lightly_loaded(), is_light);
+        }
     }
 
     #[tokio::test]
     async fn stalled_batches_are_awaited_once_and_for_a_bounded_time() {
-        let (state, in_flight, _stalled) = with_unanswered(5);
+        let (state, in_flight, stalled) = with_unanswered(5);
         await_round(&state, &in_flight).await;
         assert_eq!(state.lock().in_flight.shards.load(SeqCst), 0);
-        assert_eq!(wait_limit(1024), WAIT_MAX);
+        assert!(stalled.iter().all(Unanswered::is_late));
     }
 
     #[tokio::test]
@@ -214,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shard_counts_once_and_only_for_a_batch_that_can_leave() {
+    fn a_shard_counts_once_and_only_while_it_keeps_up() {
         let limits = RouterLimits {
             waiting_bytes_max: 1 << 20,
             batch_bytes_max: 1 << 10,
@@ -236,5 +287,13 @@ mod tests {
         assert_eq!(in_flight.shards.load(SeqCst), 1);
         outbox.complete(2, 1, Verdict::Replies(vec![Reply::OK]));
         assert_eq!(in_flight.shards.load(SeqCst), 0);
+
+        let (mut outbox, next) = (Outbox::new(1, 1, limits), Arc::<InFlight>::default());
+        outbox.route_to(1, Some(2));
+        assert_eq!(release(&mut outbox, &in_flight), 1);
+        in_flight.is_late.store(true, SeqCst);
+        assert_eq!(release(&mut outbox, &next), 0, "an earlier batch is late");
+        outbox.complete(1, 1, Verdict::Replies(vec![Reply::OK]));
+        assert_eq!(release(&mut outbox, &next), 1, "the late batch is answered");
     }
 }
