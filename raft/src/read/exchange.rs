@@ -24,6 +24,8 @@ use crate::types::node_of;
 const QUESTIONS_MAX: usize = 4096;
 /// A peer's task ends after this long without a question.
 const IDLE: Duration = Duration::from_secs(10);
+/// Scheduler turns before a request, in which the other ready shards ask.
+const GATHER_TURNS: usize = 3;
 
 type Question = (Route, oneshot::Sender<VoteState>);
 
@@ -63,8 +65,9 @@ async fn run(peers: Peers, address: String, mut queue: mpsc::Receiver<Question>,
         if unsupported == Some(start) {
             continue;
         }
-        // Lets the other ready shards ask.
-        yield_now().await;
+        for _ in 0..GATHER_TURNS {
+            yield_now().await;
+        }
         let (routes, replies) = gather(first, &mut queue);
         if routes.is_empty() {
             continue;
