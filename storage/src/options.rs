@@ -146,8 +146,10 @@ pub struct Budget {
 
 impl Budget {
     fn divide(memory_bytes: usize) -> Self {
-        let memtables = (memory_bytes / 8).min(MEMTABLE_BYTES_MAX);
-        let dirty = (memory_bytes / 16).min(DIRTY_BYTES_MAX);
+        // Small memtables multiply compaction work, so a small budget gives them a larger share.
+        let memtables_min = (memory_bytes / 4).min(MEMTABLE_BYTES_MAX / 2);
+        let memtables = (memory_bytes / 8).clamp(memtables_min, MEMTABLE_BYTES_MAX);
+        let dirty = (memory_bytes / 24).min(DIRTY_BYTES_MAX);
         let filter = (memory_bytes / 32).min(FILTER_OF_KEYS_BYTES_MAX);
         let blocks = (memory_bytes - memtables - 6 * dirty - filter) / 3;
         Self { dirty, rows: 2 * blocks, blocks, memtables, filter }
@@ -240,6 +242,16 @@ mod tests {
             [true, true, false, false]
         );
         assert!(!shared.with_open_files(|_| 2000).holds_all_filters(1));
+    }
+
+    #[test]
+    fn the_parts_of_a_budget_add_up() {
+        for (memory, memtables) in [(32, 8), (512, 128), (768, 128), (1536, 192), (8192, 256)] {
+            let it = Budget::divide(memory * MIB);
+            assert_eq!(it.memtables, memtables * MIB);
+            let total = 6 * it.dirty + it.rows + it.blocks + it.memtables + it.filter;
+            assert!((total..total + 3).contains(&(memory * MIB)), "{it:?}");
+        }
     }
 
     #[test]
