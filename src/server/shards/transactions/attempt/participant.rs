@@ -19,7 +19,7 @@ pub(super) struct Participant {
     pub steps: Vec<Step>,
     /// Hashes of the previewed replies to the first of `steps`.
     previews: Vec<u128>,
-    /// The replies to the other steps of the last round.
+    /// The unclaimed replies to the other steps. They outlast a `Decide` that follows their round.
     pub replies: VecDeque<Reply>,
     locked: BTreeSet<Key>,
     /// The number of accepted rounds.
@@ -75,9 +75,11 @@ impl Participant {
         (self.index, self.time_ms, self.parts) = (vote.index, vote.time_ms, vote.parts);
         self.locked.extend(self.watches.drain(..).map(|it| Key { db: it.db, name: it.key }));
         self.locked.extend(self.steps.drain(..).flat_map(|step| step.keys));
-        self.replies = vote.replies.into();
+        let mut replies = vote.replies.into_iter();
         let mut previews = std::mem::take(&mut self.previews).into_iter();
-        previews.all(|preview| self.replies.pop_front().is_some_and(|it| hash(&it) == preview))
+        let is_confirmed = previews.all(|it| replies.next().is_some_and(|got| hash(&got) == it));
+        self.replies.extend(replies);
+        is_confirmed
     }
 
     /// What [`raft::Mutant::DecideWithoutAllVotes`] does with a refused round.
