@@ -39,6 +39,7 @@ mod cursors;
 mod damage;
 mod dead;
 mod digest;
+mod draft;
 mod drain;
 mod effects;
 mod engine;
@@ -142,6 +143,7 @@ pub mod json {
 /// Support for cross-shard transactions.
 #[doc(hidden)]
 pub mod transactions {
+    pub use crate::draft::Draft;
     pub use crate::locks::{Holder, KeyScope};
     pub use crate::mirror::{INTENTS, RECORDS, ROWS};
     pub use crate::replay::Conditions;

@@ -6,7 +6,7 @@ use resp::client::Client;
 use resp::{Protocol, Reply};
 
 use super::shards::{await_steady, play, with_a_bystander};
-use crate::processes::{Cluster, Node, flat, until};
+use crate::processes::{Cluster, Node, flat, until, url_at};
 
 // The keys b, c, d and a are in four different shards.
 const TRANSFER: &str = "redis.call('DECR', KEYS[1]) return redis.call('INCR', KEYS[2])";
@@ -161,6 +161,73 @@ fn a_cross_shard_script_obeys_limits_and_permissions() {
     assert_eq!(ask(client, &denied), "QUEUED");
     assert_has(ask(client, &["EXEC"]), "ACL failure in script");
     assert_has(node.say("ACL LOG"), "context lua object d");
+}
+
+/// Runs a script, and returns its reply and the number of log entries that all shards have applied meanwhile.
+fn eval_counting_entries(node: &Node, script: &str, keys: &[&str]) -> (String, f64) {
+    let entries = || -> f64 {
+        let mut answer = ureq::get(url_at(node.port, "/metrics")).call().unwrap();
+        let text = answer.body_mut().read_to_string().unwrap();
+        let lines = text.lines().filter(|line| line.starts_with("talus_shard_applied_index{"));
+        lines.map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap()).sum()
+    };
+    let before = entries();
+    assert!(before > 0.0);
+    (eval(&mut node.client().unwrap(), script, keys), entries() - before)
+}
+
+#[test]
+fn bulk_scripts_need_few_log_entries() {
+    let cluster = four_shards();
+    let node = &cluster.nodes[0];
+    let queue = "for i = 1, 1000 do redis.call('RPUSH', KEYS[2], redis.call('INCR', KEYS[1])) end
+        return redis.call('LINDEX', KEYS[2], -1)";
+    let (reply, entries) = eval_counting_entries(node, queue, &["a", "b"]);
+    assert!(reply == "1000" && entries < 200.0, "{reply} after {entries} entries");
+
+    let by_keys = "local count = 0
+        for _, key in ipairs(redis.call('KEYS', 'k*')) do count = count + redis.call('DEL', key) end
+        return count";
+    let by_scan = "local cursor, count = '0', 0
+        repeat
+            local page = redis.call('SCAN', cursor, 'MATCH', 'k*')
+            for _, key in ipairs(page[2]) do count = count + redis.call('DEL', key) end
+            cursor = page[1]
+        until cursor == '0'
+        return count";
+    let pairs = Vec::from_iter((0..3000).map(|number| format!("k{number} 1"))).join(" ");
+    for flush in [by_keys, by_scan] {
+        assert_eq!(node.say(&format!("MSET {pairs}")), "OK");
+        let (reply, entries) = eval_counting_entries(node, flush, &[]);
+        assert!(reply == "3000" && entries < 250.0, "{reply} after {entries} entries");
+        assert_eq!(node.say("DBSIZE"), "2");
+    }
+}
+
+#[test]
+fn a_script_that_only_computes_ends_when_killed_or_timed_out() {
+    let cluster = four_shards();
+    let node = &cluster.nodes[0];
+    configure(node, "limits.request_steps_max", "1000000000000");
+    let body = "redis.call('INCR', KEYS[2]) while true do end";
+    let library = format!("#!lua name=l\nredis.register_function('f', function(KEYS) {body} end)");
+    assert_eq!(flat(&node.ask(&["FUNCTION", "LOAD", &library])), "l");
+    for (command, code, kill, other) in [
+        ("EVAL", body, "SCRIPT KILL", "FUNCTION KILL"),
+        ("FCALL", "f", "FUNCTION KILL", "SCRIPT KILL"),
+    ] {
+        let mut client = start(node, &[&[command, code, "2", "a", "b"]]);
+        until("the kill", || {
+            assert_has(node.say(other), "NOTBUSY");
+            node.say(kill) == "OK"
+        });
+        assert_has(flat(&client.receive().unwrap()), "Script killed by user");
+    }
+    configure(node, "shards.transaction_timeout_ms", "200");
+    let reply = eval(&mut node.client().unwrap(), body, &["a", "b"]);
+    assert_has(reply, "shards.transaction_timeout_ms (200)");
+    assert_has(node.say("SCRIPT KILL"), "NOTBUSY");
+    assert_eq!(node.say("EXISTS a b"), "0");
 }
 
 #[test]

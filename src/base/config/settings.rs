@@ -358,7 +358,7 @@ settings! {
         /// If its coordinating node is unreachable, the limit is at most one second.
         transaction_timeout_ms: Millis = "5000" .within(10, 3_600_000).live();
         /// Maximum number of commands that one cross-shard script may call.
-        transaction_calls_max: u32 = "10000" .within(1, 1_000_000).live();
+        transaction_calls_max: u32 = "100000" .within(1, 1_000_000).live();
         /// Maximum size of the values that one command, such as RENAME or SUNIONSTORE, copies between shards.
         transaction_copy_bytes_max: Bytes = "8mb" .live();
         /// A replica whose files are unused for one to two times this period closes them, which frees about

@@ -163,7 +163,8 @@ impl User {
     }
 
     /// The same for a key in one database.
-    pub(crate) fn may_read_in(&self, db: u32, key: &[u8]) -> bool {
+    #[doc(hidden)]
+    pub fn may_read_in(&self, db: u32, key: &[u8]) -> bool {
         self.all_selectors().any(|it| it.databases.allow(db) && it.allows_reading(key))
     }
 

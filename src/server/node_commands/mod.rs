@@ -112,7 +112,7 @@ pub async fn carry_out(server: &Arc<Server>, client: &Arc<Client>, verb: AdminVe
         }
         Verb::PubSub(verb) => pubsub::pubsub(server, verb).await,
         Verb::Pika(verb) => pika::pika(server, client, verb).await,
-        Verb::KillScripts(kind) => server.scripts.kill(kind).into(),
+        Verb::KillScripts(kind) => scripts::kill(server, kind).into(),
         Verb::FunctionStats => scripts::function_stats(server).await.into(),
         Verb::SlowlogGet { count } => slowlog::carry_out(server, Slow, LogVerb::Get(count)),
         Verb::SlowlogLen => slowlog::carry_out(server, Slow, LogVerb::Len),

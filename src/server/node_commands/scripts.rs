@@ -91,7 +91,7 @@ impl RunningScripts {
         )))
     }
 
-    pub(super) fn kill(&self, kind: Kind) -> Result<Reply, ReplyError> {
+    fn kill(&self, kind: Kind) -> Result<Reply, ReplyError> {
         let is_meant = |script: &&Script| script.kind == kind && script.can_be_killed();
         if self.scripts.lock().iter().filter(is_meant).inspect(|it| it.control.end()).count() > 0 {
             return Ok(Reply::OK);
@@ -106,6 +106,12 @@ impl RunningScripts {
         let oldest = scripts.iter().find(|it| it.kind == Kind::Library && it.can_be_killed())?;
         Some((oldest.request.clone(), oldest.begun.elapsed().as_millis() as u64))
     }
+}
+
+/// Ends this node's long reads and cross-shard scripts of one kind.
+pub(super) fn kill(server: &Server, kind: Kind) -> Result<Reply, ReplyError> {
+    let reads = server.scripts.kill(kind);
+    if server.shards.load().kill_scripts(kind) { Ok(Reply::OK) } else { reads }
 }
 
 pub async fn function_stats(server: &Server) -> Result<Reply, ReplyError> {

@@ -4,29 +4,27 @@
 
 mod gate;
 mod intents;
+mod previews;
 mod round;
 mod steps;
 
 use std::collections::BTreeSet;
 use std::io;
 
-use prost::Message as _;
 use proto::log::v1::Item;
 use raft::Mutant;
 use resp::{Reply, ReplyError};
 use storage::transactions::{KeyScope, ROWS};
-use storage::{Quota, Store, Txn};
+use storage::{Store, Txn};
 
 use super::budget::Budget;
 use super::{client_sessions, fault, sessions};
 use crate::transaction::rows::{self, Intent};
-use crate::transaction::{Commit, Key, Message, Step, TxnId, Verb, Vote};
+use crate::transaction::{Commit, Message, TxnId, Verb, Vote};
 use talus_commands::acl::Users;
 use talus_commands::effects::Recorder;
 
-/// A preview blocks apply, so it gets about half a millisecond.
-const PREVIEW_STEPS: u64 = 500_000;
-const PREVIEW_QUOTA: Quota = Quota { steps: 4 * PREVIEW_STEPS, memory: 8 << 20, disk: u64::MAX };
+pub use previews::Previewer;
 
 /// The parts of a keyspace that a message needs.
 pub(super) struct Participant<'a> {
@@ -105,32 +103,6 @@ fn resolve(txn: &mut Txn<'_>, id: TxnId) -> storage::Result<Vote> {
         gate::update(txn, |gate| gate.fence(id))?;
     }
     Ok(Vote::Aborted)
-}
-
-/// The reply that `step` will have if it follows the stored steps of an intent and `pending`. This blocks, and changes
-/// nothing.
-///
-/// Returns `None` unless the intent has exactly `rounds` rounds and has locked the keys, and the work is short and needs
-/// no file.
-pub fn preview(
-    store: &Store,
-    id: TxnId,
-    rounds: u32,
-    pending: &[Step],
-    step: &Step,
-) -> Option<Reply> {
-    let mut txn = store.begin();
-    let intent = rows::intent(&txn.view(), id).ok()??;
-    let is_held = |key: &Key| txn.view().lock_holder(key.db, &key.name) == Ok(Some(id.to_bytes()));
-    if intent.rounds != rounds || steps::may_list_keys(step) || !step.keys.iter().all(is_held) {
-        return None;
-    }
-    txn.steps().grant_quota(PREVIEW_QUOTA);
-    txn.steps().allow(PREVIEW_STEPS);
-    txn.steps().spare_files();
-    txn.steps().spend_here(intent.encoded_len() as u64).ok()?;
-    steps::replay(&mut txn, &intent, pending, std::slice::from_ref(step)).ok()?;
-    steps::run(&mut txn, &intent, step).ok().map(|outcome| outcome.reply)
 }
 
 /// Ends all transactions in a store that no cluster uses: commits the intents in `committed` and aborts the others. It

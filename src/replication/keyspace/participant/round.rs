@@ -141,7 +141,7 @@ impl Participant<'_> {
         let previous = intents::load_of(intent);
         intents::lock(txn, intent, keys)?;
         let before = txn.savepoint();
-        let replayed = steps::replay(txn, intent, &[], &round.steps);
+        let replayed = steps::replay(txn, intent, &round.steps);
         let replies = replayed.and_then(|()| steps::run_new(txn, intent, &round.steps));
         txn.rollback(before);
         let replies = replies?;

@@ -21,7 +21,7 @@ pub(super) struct Outcome {
 }
 
 /// Whether a step may see keys that it does not name.
-pub(super) fn may_list_keys(step: &Step) -> bool {
+fn may_list_keys(step: &Step) -> bool {
     step.keys.is_empty() && !step.args.is_empty() && !step.writes
 }
 
@@ -85,18 +85,13 @@ pub(super) fn run_new(txn: &mut Txn<'_>, intent: &mut Intent, new: &[Step]) -> R
     Ok(replies)
 }
 
-/// Runs the stored and `pending` writes on which the `new` steps depend, directly or through other steps.
-pub(super) fn replay(
-    txn: &mut Txn<'_>,
-    intent: &Intent,
-    pending: &[Step],
-    new: &[Step],
-) -> Result<()> {
+/// Runs the stored writes on which the `new` steps depend, directly or through other steps.
+pub(super) fn replay(txn: &mut Txn<'_>, intent: &Intent, new: &[Step]) -> Result<()> {
     let needs_all = new.iter().any(may_list_keys);
     let commands = new.iter().filter(|step| !step.args.is_empty());
     let mut keys: BTreeSet<&Key> = commands.flat_map(|step| &step.keys).collect();
     let mut needed = Vec::new();
-    for step in intent.steps.iter().chain(pending).rev().filter(|step| step.writes) {
+    for step in intent.steps.iter().rev() {
         if needs_all || step.keys.iter().any(|key| keys.contains(key)) {
             keys.extend(step.keys.iter());
             needed.push(step);

@@ -6,18 +6,21 @@
 //! * An attempt that holds locks waits only for younger transactions.
 
 mod commit;
+mod overruns;
 mod participant;
 mod previews;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use futures::stream::{FuturesUnordered, StreamExt};
 use proto::log::v1::Item;
 use raft::{Mutant, ShardId};
 use resp::{Reply, ReplyError};
 use storage::{SLOTS, slot_of};
+use tokio::time::Instant;
 
 use super::LockWait;
 use super::delivery::is_uncertain;
@@ -47,8 +50,12 @@ pub(super) enum Setback {
     Split,
     Conflict(Key),
     Paused,
-    /// A resolver has ended the attempt.
+    /// A resolver has ended the attempt before it used up its time.
     Aborted,
+    /// It has exceeded the timeout, largely because of one slow vote.
+    Stalled,
+    /// It has exceeded the timeout by its own work.
+    TooLong,
     WrongPreview,
 }
 
@@ -84,6 +91,9 @@ pub(crate) struct Attempt<'a> {
     primary: u16,
     participants: BTreeMap<u16, Participant>,
     phase: Phase,
+    /// When its first round was sent, and how long the request had waited for locks by then.
+    first_round: Option<(Instant, Duration)>,
+    slowest_vote: Duration,
 }
 
 impl<'a> Attempt<'a> {
@@ -112,6 +122,8 @@ impl<'a> Attempt<'a> {
             primary,
             participants: BTreeMap::new(),
             phase: Phase::Open,
+            first_round: None,
+            slowest_vote: Duration::ZERO,
         }
     }
 
@@ -194,6 +206,7 @@ impl<'a> Attempt<'a> {
 
     /// A shard's next round, which counts as sent from now on.
     fn next_round(&mut self, first: u16) -> Prepare {
+        self.first_round.get_or_insert((Instant::now(), self.wait.total()));
         let participant = self.participant(first);
         participant.is_voting = true;
         let (watches, steps) = (participant.watches.clone(), participant.steps.clone());
@@ -224,7 +237,9 @@ impl<'a> Attempt<'a> {
                 let message = Message::new(Verb::Prepare(self.next_round(first)), Vec::new());
                 votes.push(async move { (first, shards.send_message(shard, &message).await) });
             }
+            let sent = Instant::now();
             while let Some((first, vote)) = votes.next().await {
+                self.slowest_vote = self.slowest_vote.max(sent.elapsed());
                 let vote =
                     vote.map_err(|it| if is_uncertain(&it) { errors::no_vote() } else { it })?;
                 if let Some(key) = self.count_vote(first, vote)? {
@@ -261,7 +276,7 @@ impl<'a> Attempt<'a> {
             }
             Vote::Conflict { key, .. } => Setback::Conflict(key),
             Vote::Paused => Setback::Paused,
-            Vote::Aborted => Setback::Aborted,
+            Vote::Aborted => self.overrun().unwrap_or(Setback::Aborted),
             Vote::WatchFailed => return Err(Stop::WatchFailed),
             Vote::Refused(ReplyError::Beyond { end }) if end < self.table.end_of(first) => {
                 self.shards.learn(end);

@@ -12,7 +12,7 @@ use std::time::Duration;
 use futures::future::{BoxFuture, FutureExt};
 use proto::log::v1::Item;
 use resp::{Reply, ReplyError};
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use super::attempt::Setback;
 use super::delivery::{is_uncertain, post};
@@ -23,7 +23,7 @@ use talus_replication::transaction::{Message, Verb, errors};
 
 /// A slow transaction holds up this node's queue for at most this long.
 const TURN_MAX: Duration = Duration::from_millis(500);
-/// A request fails when this many attempts have outlasted `shards.transaction_timeout_ms`.
+/// A request fails when this many attempts have stalled beyond `shards.transaction_timeout_ms`.
 const OVERRUNS_MAX: u32 = 3;
 /// The low bits of a ticket are random, to order requests of the same millisecond.
 const TICKET_RANDOM_BITS: u32 = 20;
@@ -134,19 +134,18 @@ impl<'a> Driver<'a> {
     async fn run(&mut self, refusal: Option<&Reply>) -> Outcome {
         let (mut trusts_previews, mut overruns) = (true, 0);
         loop {
-            let (begun, waited) = (Instant::now(), self.wait.total());
             let (outcome, setback) = self.attempt(refusal, trusts_previews).await;
             if !matches!(outcome, Err(Stop::Retry)) {
                 return outcome;
             }
-            let ran = begun.elapsed().saturating_sub(self.wait.total() - waited);
             let limit = self.shards.live.now().shards.transaction_timeout_ms.duration();
             match setback {
                 Some(Setback::Split) => {}
                 Some(Setback::WrongPreview) => trusts_previews = false,
                 Some(Setback::Conflict(key)) => self.wait.wait(self.shards, from_ref(&key)).await?,
                 Some(Setback::Paused) if !self.waits_for_pauses => return outcome,
-                Some(Setback::Aborted) if ran >= limit => overruns += 1,
+                Some(Setback::Stalled) => overruns += 1,
+                Some(Setback::TooLong) => overruns = OVERRUNS_MAX,
                 _ => self.wait.wait(self.shards, &[]).await?,
             }
             if overruns == OVERRUNS_MAX {

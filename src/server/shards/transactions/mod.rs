@@ -8,6 +8,7 @@
 mod attempt;
 mod delivery;
 mod driver;
+mod listings;
 mod pause;
 mod program;
 mod queue;
@@ -30,4 +31,5 @@ pub(super) struct Coordinator {
     queue: queue::Queue,
     finished: resolver::Finished,
     pauses: pause::NewPauses,
+    kills: script::Kills,
 }

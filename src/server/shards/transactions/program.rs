@@ -149,13 +149,21 @@ fn step(db: u32, may_grow: bool, Part { shard, args, keys, writes }: Part) -> (u
 
 /// One step for each shard, which locks the keys that the calls name there.
 fn locks(attempt: &Attempt<'_>, calls: &[Call<'_>]) -> Vec<(u16, Step)> {
-    let mut shards = BTreeMap::<u16, BTreeSet<Key>>::new();
+    let mut keys = Vec::new();
     for call in calls {
         let Ok(command) = call.command else { continue };
         for (db, name) in spanning::keys(attempt, call.db, command, call.request) {
-            let key = Key { db, name };
-            shards.entry(attempt.shard_of(key.slot())).or_default().insert(key);
+            keys.push(Key { db, name });
         }
+    }
+    lock_steps(attempt, keys)
+}
+
+/// One step for each shard, which locks its share of the keys.
+pub(super) fn lock_steps(attempt: &Attempt<'_>, keys: Vec<Key>) -> Vec<(u16, Step)> {
+    let mut shards = BTreeMap::<u16, BTreeSet<Key>>::new();
+    for key in keys {
+        shards.entry(attempt.shard_of(key.slot())).or_default().insert(key);
     }
     let lock = |keys: BTreeSet<Key>| Step { keys: Vec::from_iter(keys), ..Step::default() };
     shards.into_iter().map(|(shard, keys)| (shard, lock(keys))).collect()

@@ -11,13 +11,15 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use resp::{Reply, ReplyError};
 use storage::{Steps, slot_of};
-use tokio::sync::{Semaphore, SemaphorePermit, mpsc, oneshot};
+use tokio::sync::{Semaphore, SemaphorePermit, mpsc, oneshot, watch};
+use tokio::time::{sleep, timeout};
 
+use super::listings::Listings;
 use super::{Attempt, Stop, program};
 use crate::shards::Shards;
 use talus_commands::acl::Caller;
 use talus_commands::scripting::coordinated::{self, Context, Coordinator, Operation, Outcome};
-use talus_commands::scripting::marked_call;
+use talus_commands::scripting::{Kind, marked_call};
 use talus_commands::{COMPATIBILITY_LEVEL, Command};
 use talus_replication::keyspace::users::SERVER;
 use talus_replication::router::RequestLimits;
@@ -29,6 +31,41 @@ static THREADS_IN_MULTI: Semaphore = Semaphore::const_new(64);
 /// For scripts that use much CPU time or memory.
 static EXPENSIVE: Semaphore = Semaphore::const_new(2);
 const WAIT_WITH_LOCKS: Duration = Duration::from_millis(500);
+/// A script that makes no call for this long checks that its transaction can still commit.
+const PROBE_AFTER: Duration = Duration::from_millis(500);
+/// Killing a runaway script spares the short ones that happen to be running.
+const KILLABLE_AFTER: Duration = Duration::from_millis(500);
+
+/// Delivers `SCRIPT KILL` and `FUNCTION KILL`. Each killable script holds a receiver.
+#[derive(Default)]
+pub(super) struct Kills {
+    scripts: watch::Sender<()>,
+    functions: watch::Sender<()>,
+}
+
+impl Kills {
+    fn of(&self, kind: Kind) -> &watch::Sender<()> {
+        match kind {
+            Kind::Script => &self.scripts,
+            Kind::Library => &self.functions,
+        }
+    }
+
+    /// Returns when a script that starts now is killed.
+    async fn wait(&self, kind: Kind) -> ReplyError {
+        sleep(KILLABLE_AFTER).await;
+        // The sender outlives this call.
+        let _ = self.of(kind).subscribe().changed().await;
+        ReplyError::Raw("ERR Script killed by user with SCRIPT KILL...".into())
+    }
+}
+
+impl Shards {
+    /// Aborts the long-running scripts that this node coordinates. Returns whether there were any.
+    pub(crate) fn kill_scripts(&self, kind: Kind) -> bool {
+        self.coordinator.kills.of(kind).send(()).is_ok()
+    }
+}
 
 /// Runs one script or function. Its error is an ordinary reply, which keeps its earlier writes.
 pub(super) fn run<'a>(
@@ -44,23 +81,26 @@ pub(super) fn run<'a>(
         };
         let mut script = Script::new(attempt, db, request);
         let context = script.context(attempt)?;
-        let (caller, request) = (context.caller.clone(), request.to_vec());
-        let (sender, mut operations) = mpsc::channel(1);
+        script.caller.clone_from(&context.caller);
+        let kind = Kind::of(talus_commands::resolve_at(u32::MAX, request)?);
+        let request = request.to_vec();
+        let (sender, operations) = mpsc::channel(1);
         let running = tokio::task::spawn_blocking(move || {
             let _thread = thread;
             coordinated::run(context, Box::new(Link(sender)), &request)
         });
         attempt.allow_previews();
-        while let Some((operation, answer)) = operations.recv().await {
-            let reply = script.perform(attempt, operation).await?;
-            let _ = answer.send(reply);
+        tokio::select! {
+            biased;
+            error = shards.coordinator.kills.wait(kind) => return Err(Stop::Fail(error)),
+            served = script.serve(attempt, operations) => served?,
         }
         let outcome = running.await.map_err(|why| {
             ReplyError::Raw(format!(
                 "ERR the script was interrupted, and nothing was written: {why}"
             ))
         })?;
-        report(shards, &outcome, caller.as_deref());
+        report(shards, &outcome, script.caller.as_deref());
         let reply = outcome.reply?;
         script.publish(attempt, outcome.messages).await?;
         Ok(reply)
@@ -68,7 +108,7 @@ pub(super) fn run<'a>(
 }
 
 async fn acquire(permits: &'static Semaphore, limit: Duration) -> Option<SemaphorePermit<'static>> {
-    tokio::time::timeout(limit, permits.acquire()).await.ok()?.ok()
+    timeout(limit, permits.acquire()).await.ok()?.ok()
 }
 
 async fn queue_for_thread(shards: &Shards) -> Result<SemaphorePermit<'static>, ReplyError> {
@@ -111,6 +151,8 @@ struct Script {
     /// A slot of the shard that caches the script.
     home: u16,
     calls: u64,
+    caller: Option<Arc<Caller>>,
+    listings: Listings,
     expensive: Option<SemaphorePermit<'static>>,
 }
 
@@ -119,7 +161,15 @@ impl Script {
         let names = talus_commands::keys_of(request);
         let declared = Vec::from_iter(names.map(|name| Key { db, name: name.clone() }));
         let home = declared.first().map_or(attempt.primary(), Key::slot);
-        Self { db, declared, home, calls: 0, expensive: None }
+        Self {
+            db,
+            declared,
+            home,
+            calls: 0,
+            caller: None,
+            listings: Listings::default(),
+            expensive: None,
+        }
     }
 
     fn context(&self, attempt: &Attempt<'_>) -> Result<Context, ReplyError> {
@@ -144,6 +194,27 @@ impl Script {
         })
     }
 
+    /// Performs the script's operations until it ends, or its transaction cannot commit.
+    async fn serve(
+        &mut self,
+        attempt: &mut Attempt<'_>,
+        mut operations: mpsc::Receiver<(Operation, oneshot::Sender<Reply>)>,
+    ) -> Result<(), Stop> {
+        loop {
+            let Some(next) = timeout(PROBE_AFTER, operations.recv()).await.transpose() else {
+                return Ok(());
+            };
+            attempt.check_timeout()?;
+            match next {
+                Ok((operation, answer)) => {
+                    let reply = self.perform(attempt, operation).await?;
+                    let _ = answer.send(reply);
+                }
+                Err(_) => attempt.probe().await?,
+            }
+        }
+    }
+
     async fn perform(
         &mut self,
         attempt: &mut Attempt<'_>,
@@ -156,11 +227,21 @@ impl Script {
                 Ok(attempt.run(steps).await?.swap_remove(0))
             }
             Operation::Cache(request) => Ok(attempt.shards.carry_out_at(self.home, request).await),
-            Operation::Call { db, command, request, ignores_oom } => {
+            Operation::Call { db, command, mut request, ignores_oom } => {
                 self.count_calls(attempt.shards, 1)?;
+                let locks = self.locks_ahead(attempt, db, command, &request);
+                if !locks.is_empty() {
+                    attempt.run(locks).await?;
+                }
+                if command.name == "scan" {
+                    self.listings.widen_scan(&mut request);
+                }
                 attempt.ignores_oom = ignores_oom;
                 let reply = call(attempt, db, command, request).await;
                 attempt.ignores_oom = false;
+                if let ("keys" | "scan", Ok(listing)) = (command.name, &reply) {
+                    self.listings.record(db, listing);
+                }
                 reply
             }
             Operation::Time => Ok(Reply::count(attempt.time_ms().await?)),
@@ -169,6 +250,24 @@ impl Script {
                 if self.expensive.is_some() { Ok(Reply::OK) } else { Err(Stop::Retry) }
             }
         }
+    }
+
+    /// The steps that lock the next batch of listed keys, if a call uses one of them.
+    fn locks_ahead(
+        &mut self,
+        attempt: &Attempt<'_>,
+        db: u32,
+        command: &Command,
+        request: &[Bytes],
+    ) -> Vec<(u16, Step)> {
+        let used = command.keys_of(request).map(|(name, _)| Key { db, name: name.clone() });
+        let mut keys = self.listings.batch_for(used);
+        // A listing also shows keys that the user may not access.
+        keys.retain(|key| {
+            attempt.gains_from_locking(key)
+                && self.caller.as_ref().is_none_or(|it| it.user.may_read_in(key.db, &key.name))
+        });
+        program::lock_steps(attempt, keys)
     }
 
     fn count_calls(&mut self, shards: &Shards, count: usize) -> Result<(), ReplyError> {

@@ -151,11 +151,13 @@ fn rounds_and_previews_see_the_writes_that_they_depend_on() {
     accepted(shard.prepare(round(1, 0, &first)));
     assert_eq!(accepted(shard.prepare(round(1, 1, &["INCR f"]))), [Reply::Integer(2)]);
     assert_eq!(accepted(shard.prepare(round(1, 2, &["DBSIZE"]))), [Reply::Integer(3)]);
-    let (store, pending) = (shard.store(), [step("INCR f")]);
-    let preview = |rounds, line| participant::preview(&store, id(1), rounds, &pending, &step(line));
-    assert_eq!(preview(3, "INCR f"), Some(Reply::Integer(4)));
-    for (rounds, line) in [(2, "GET f"), (3, "GET k"), (3, "DBSIZE"), (3, "COPY g c")] {
-        assert_eq!(preview(rounds, line), None, "{line}");
+    let (store, mut previewer) = (shard.store(), participant::Previewer::default());
+    first.into_iter().chain(["INCR f"]).for_each(|line| previewer.record(step(line)));
+    let mut preview = |line| previewer.preview(&store, id(1), &step(line));
+    assert_eq!(preview("INCR f"), Some(Reply::Integer(3)));
+    assert_eq!(preview("INCR f"), Some(Reply::Integer(4)));
+    for line in ["GET k", "DBSIZE", "COPY g c"] {
+        assert_eq!(preview(line), None, "{line}");
     }
     shard.commit(1);
     assert_eq!(shard.read("GET f"), Reply::bulk("2"));

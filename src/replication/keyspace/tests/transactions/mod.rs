@@ -2,6 +2,7 @@
 
 mod commits;
 mod locks;
+mod previews;
 mod votes;
 
 use std::path::Path;

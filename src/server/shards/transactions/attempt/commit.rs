@@ -8,6 +8,7 @@ use std::slice::from_ref;
 
 use raft::{Mutant, ShardId};
 use resp::{Reply, ReplyError};
+use tokio::time::Instant;
 
 use super::{Attempt, Participant, Phase, Stop};
 use crate::Client;
@@ -121,7 +122,9 @@ impl Attempt<'_> {
         loop {
             // Without writes, a commit and an abort have the same effect.
             self.phase = if writes { Phase::Deciding } else { Phase::Unprepared };
+            let sent = Instant::now();
             let vote = self.shards.send_message(shard, &message).await;
+            self.slowest_vote = self.slowest_vote.max(sent.elapsed());
             self.phase = match &vote {
                 Err(error) if is_uncertain(error) => return Err(self.lose_decision()),
                 Ok(Vote::Accepted(it)) => Phase::Committed { index: it.index, parts: it.parts },

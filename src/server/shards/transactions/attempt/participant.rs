@@ -2,15 +2,22 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::slice::from_ref;
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use prost::Message;
 use proto::log::v1::Watch;
 use resp::Reply;
 use xxhash_rust::xxh3::xxh3_128;
 
 use talus_replication::keyspace::encode_replies;
+use talus_replication::keyspace::participant::Previewer;
 use talus_replication::transaction::{Accepted, Key, Step};
 use talus_replication::upload::WHOLE_BYTES_MAX;
+
+/// A shard may always have this many unverified steps, unless they and their replies exceed the size below.
+const UNVERIFIED_STEPS_MIN: usize = 256;
+const UNVERIFIED_BYTES_MAX: usize = 4 << 20;
 
 #[derive(Default)]
 pub(super) struct Participant {
@@ -19,9 +26,12 @@ pub(super) struct Participant {
     pub steps: Vec<Step>,
     /// Hashes of the previewed replies to the first of `steps`.
     previews: Vec<u128>,
+    previewed_bytes: usize,
+    pub previewer: Arc<Mutex<Previewer>>,
+    accepted_steps: usize,
     /// The unclaimed replies to the other steps. They outlast a `Decide` that follows their round.
     pub replies: VecDeque<Reply>,
-    locked: BTreeSet<Key>,
+    pub locked: BTreeSet<Key>,
     /// The number of accepted rounds.
     pub rounds: u32,
     /// Whether a round has been sent, and its vote is unknown.
@@ -45,7 +55,14 @@ impl Participant {
     /// Adds a step whose reply has been used already. All earlier steps of the round are previewed, too.
     pub fn push_previewed(&mut self, step: Step, reply: &Reply) {
         self.previews.push(hash(reply));
+        self.previewed_bytes += step.encoded_len() + reply.held_bytes();
         self.push(step);
+    }
+
+    /// Whether the next round can wait. A round may replay all earlier ones, so their sizes grow geometrically.
+    pub fn may_preview(&self) -> bool {
+        self.steps.len() < UNVERIFIED_STEPS_MIN.max(3 * self.accepted_steps)
+            && self.previewed_bytes < UNVERIFIED_BYTES_MAX
     }
 
     pub fn needs_round(&self) -> bool {
@@ -74,7 +91,12 @@ impl Participant {
         self.rounds += 1;
         (self.index, self.time_ms, self.parts) = (vote.index, vote.time_ms, vote.parts);
         self.locked.extend(self.watches.drain(..).map(|it| Key { db: it.db, name: it.key }));
-        self.locked.extend(self.steps.drain(..).flat_map(|step| step.keys));
+        self.locked.extend(self.steps.iter().flat_map(|step| &step.keys).cloned());
+        self.accepted_steps += self.steps.len();
+        self.previewed_bytes = 0;
+        for step in self.steps.drain(..).skip(self.previews.len()) {
+            self.previewer.lock().record(step);
+        }
         let mut replies = vote.replies.into_iter();
         let mut previews = std::mem::take(&mut self.previews).into_iter();
         let is_confirmed = previews.all(|it| replies.next().is_some_and(|got| hash(&got) == it));
@@ -117,6 +139,20 @@ mod tests {
             assert!(participant.has_locks_for(&step()));
             assert!(!participant.has_locks_for(&Step::default()), "a listing is never previewed");
         }
+    }
+
+    #[test]
+    fn rounds_replay_a_linear_number_of_steps() {
+        let (mut participant, mut replayed) = (Participant::default(), 0);
+        for _ in 0..20_000 {
+            participant.push_previewed(step(), &Reply::OK);
+            if !participant.may_preview() {
+                replayed += participant.accepted_steps;
+                let replies = vec![Reply::OK; participant.steps.len()];
+                assert!(participant.accept(Accepted { index: 7, time_ms: 8, parts: 1, replies }));
+            }
+        }
+        assert_eq!((participant.rounds, replayed), (4, 256 + 1024 + 4096));
     }
 
     #[test]

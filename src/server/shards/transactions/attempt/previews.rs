@@ -2,6 +2,7 @@
 //!
 //! A previewed step travels with its shard's next round. The attempt commits only if that gives the same reply.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use resp::Reply;
@@ -9,11 +10,8 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::Attempt;
-use talus_replication::keyspace::participant::preview;
-use talus_replication::transaction::Step;
+use talus_replication::transaction::{Key, Step};
 
-/// The number of unverified steps in one shard at which a round is sent.
-const UNVERIFIED_MAX: usize = 256;
 /// A script continues without previews if a local replica lags by more than this.
 const LAG_MAX: Duration = Duration::from_millis(500);
 
@@ -37,6 +35,14 @@ impl Attempt<'_> {
         replies
     }
 
+    /// Whether locking a key now would allow previews of the steps on it.
+    pub fn gains_from_locking(&self, key: &Key) -> bool {
+        let route = self.table.route_of(key.slot());
+        self.uses_previews
+            && route.serving().is_some()
+            && self.participants.get(&route.first()).is_none_or(|it| !it.locked.contains(key))
+    }
+
     fn has_locks_for(&self, steps: &[(u16, Step)]) -> bool {
         steps.iter().all(|(slot, step)| {
             self.participants.get(&self.shard_of(*slot)).is_some_and(|it| it.has_locks_for(step))
@@ -46,17 +52,16 @@ impl Attempt<'_> {
     async fn preview_one(&mut self, slot: u16, step: Step) -> Option<Reply> {
         let (id, replica) = (self.id, self.table.route_of(slot).serving()?);
         let participant = self.participant(slot);
-        if participant.steps.len() >= UNVERIFIED_MAX {
+        if !participant.may_preview() {
             return None;
         }
-        let (index, rounds) = (participant.index, participant.rounds);
-        let pending = Vec::from_iter(participant.steps.iter().filter(|it| it.writes).cloned());
+        let (index, previewer) = (participant.index, Arc::clone(&participant.previewer));
         let caught_up = timeout(LAG_MAX, replica.consensus.reach(index)).await;
         if !matches!(caught_up, Ok(Ok(()))) {
             self.uses_previews = false;
             return None;
         }
         let store = replica.current.load_full();
-        spawn_blocking(move || preview(&store, id, rounds, &pending, &step)).await.ok()?
+        spawn_blocking(move || previewer.lock().preview(&store, id, &step)).await.ok()?
     }
 }
