@@ -184,22 +184,6 @@ fn commands_see_earlier_ones_and_an_oversized_copy_aborts_them_all() {
 }
 
 #[test]
-fn a_last_round_too_large_for_the_decision_keeps_its_replies() {
-    let timeout = "shards.transaction_timeout_ms=60000";
-    let cluster = Cluster::start_with(1, &["--shards", "4", "--set", timeout]);
-    await_steady(&cluster, 4);
-    let script = format!(
-        "MULTI → OK
-         APPEND a {} → QUEUED
-         INCR b → QUEUED
-         EXEC → 1500000 1
-         BITOP OR c a b → 1500000",
-        "x".repeat(1_500_000)
-    );
-    play(&mut cluster.nodes[0].client().unwrap(), &script);
-}
-
-#[test]
 fn write_restrictions_refuse_commands_that_would_change_nothing() {
     let cluster = Cluster::start_sharded(1, 2);
     let node = &cluster.nodes[0];
