@@ -360,7 +360,7 @@ settings! {
         /// Maximum number of commands that one cross-shard script may call.
         transaction_calls_max: u32 = "100000" .within(1, 1_000_000).live();
         /// Maximum size of the values that one command, such as RENAME or SUNIONSTORE, copies between shards.
-        transaction_copy_bytes_max: Bytes = "8mb" .live();
+        transaction_copy_bytes_max: Bytes = "64mb" .live();
         /// A replica whose files are unused for one to two times this period closes them, which frees about
         /// 0.5 MB. Reopening adds a few milliseconds to the next request that needs them. 0 keeps all files
         /// open.
