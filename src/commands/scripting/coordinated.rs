@@ -10,6 +10,7 @@ use storage::{Calls, Message, Quota, Resource, Steps, Store};
 use super::eval::{By, Eval};
 use super::host::Data;
 use super::scripts::{self, Script};
+use super::source::Digest;
 use super::{KEEP, Kind, steps};
 use crate::acl::Caller;
 use crate::errors::refuse;
@@ -23,6 +24,8 @@ const LIGHT_BYTES: u64 = 8 << 20;
 pub enum Operation {
     /// Locks the declared keys, and runs this keyless step in the script's shard.
     Begin(Vec<Bytes>),
+    /// Returns the source with this digest from any shard, or null.
+    Search(Bytes),
     /// Applies this request in the script's shard, outside the transaction.
     Cache(Vec<Bytes>),
     /// Runs a command that the script is permitted to call.
@@ -116,7 +119,10 @@ impl Execution {
         let eval = Eval::parse(&mut Args::new(command, request))?;
         let script = match eval.form.by {
             By::Source => self.find_or_compile(&eval.script)?,
-            by => self.find(Kind::of(command), eval.script.clone())?.ok_or_else(|| by.missing())?,
+            By::Digest => self.find_in_any_shard(&eval.script)?,
+            By::Name => {
+                self.find(Kind::Library, eval.script.clone())?.ok_or_else(|| By::Name.missing())?
+            }
         };
         self.allows_oom.set(script.access.allows_oom());
         let reply = eval.run(&script, Data::Coordinated { run: self, seed: self.context.seed })?;
@@ -124,13 +130,28 @@ impl Execution {
         Ok(reply)
     }
 
+    /// Copies the script to its home shard if only another one has it.
+    fn find_in_any_shard(&self, digest: &Bytes) -> Result<Script> {
+        if let Some(script) = self.find(Kind::Script, digest.clone())? {
+            return Ok(script);
+        }
+        let Reply::Bulk(source) = self.perform(Operation::Search(digest.clone()))? else {
+            return Err(ReplyError::NoScript.into());
+        };
+        self.compile_and_cache(scripts::digest(&source, &self.steps)?, &source)
+    }
+
     fn find_or_compile(&self, source: &Bytes) -> Result<Script> {
         let (digest, level) = (scripts::digest(source, &self.steps)?, self.context.level);
         if let Some(script) = self.find(Kind::Script, Bytes::copy_from_slice(&digest))? {
             return Ok(script.reclassified(source, level));
         }
-        let script = Script::compile(digest, source, &self.steps, level)?;
-        // If this fails, a later EVALSHA gets NOSCRIPT, as after an eviction.
+        self.compile_and_cache(digest, source)
+    }
+
+    fn compile_and_cache(&self, digest: Digest, source: &Bytes) -> Result<Script> {
+        let script = Script::compile(digest, source, &self.steps, self.context.level)?;
+        // If this fails, a later EVALSHA may get NOSCRIPT, as after an eviction.
         self.perform(Operation::Cache(vec![KEEP.into(), source.clone()]))?;
         Ok(script)
     }

@@ -7,10 +7,10 @@ use storage::{Txn, View};
 use super::compiled::{self, Kind};
 use super::host::{Data, ScriptHost};
 use super::scripts::Script;
-use super::source::Access;
+use super::source::{Access, Digest};
 use super::{Control, libraries};
 use crate::errors::refuse;
-use crate::{Args, Command, Parse, Result, Write};
+use crate::{Args, COMPATIBILITY_LEVEL, Command, Parse, Result, Write};
 
 /// EVAL script numkeys [key [key ...]] [arg [arg ...]], and the same with a digest or the name of a function.
 pub(super) struct Eval {
@@ -103,6 +103,15 @@ impl Eval {
             By::Digest => Script::find(view, &self.script)?,
             By::Name => libraries::find(view, &self.script)?,
         };
+        if kept.is_none()
+            && self.form.by == By::Digest
+            && self.script.len() == size_of::<Digest>()
+            && view.is_split()
+            && view.level() >= COMPATIBILITY_LEVEL
+        {
+            // Another shard may have it. The request becomes a transaction, whose coordinator searches them.
+            view.steps().note_foreign();
+        }
         Ok((kept.ok_or_else(|| self.form.by.missing())?, true))
     }
 

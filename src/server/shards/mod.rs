@@ -20,6 +20,7 @@ mod relay;
 mod remote;
 mod retries;
 mod scope;
+mod script_search;
 mod sources;
 #[doc(hidden)]
 pub mod spread;

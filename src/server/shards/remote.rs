@@ -124,7 +124,7 @@ pub async fn fetch(
     Err(ReplyError::ClusterDown("cannot read: no replica of the shard answers".into()))
 }
 
-async fn ask(
+pub(super) async fn ask(
     shards: &Shards,
     route: &Route,
     node: NodeId,

@@ -226,6 +226,10 @@ impl Script {
                 steps.extend(self.declared.drain(..).map(|key| (key.slot(), Step::lock(key))));
                 Ok(attempt.run(steps).await?.swap_remove(0))
             }
+            Operation::Search(digest) => {
+                let shards = attempt.shards;
+                Ok(shards.find_script_source(digest).await.map_or(Reply::Null, Reply::Bulk))
+            }
             Operation::Cache(request) => Ok(attempt.shards.carry_out_at(self.home, request).await),
             Operation::Call { db, command, mut request, ignores_oom } => {
                 self.count_calls(attempt.shards, 1)?;
