@@ -76,6 +76,43 @@ fn scripts_and_functions_use_any_keys_with_or_without_local_replicas() {
     }
 }
 
+#[test]
+fn evalsha_finds_a_script_that_eval_cached_in_another_shard() {
+    const APPEND: &str = "return redis.call('APPEND', KEYS[1], 'x')";
+    const GET: &str = "return redis.call('GET', KEYS[1])";
+    let cluster = without_timeouts(with_a_bystander());
+    for (node, other) in cluster.nodes.iter().zip(cluster.nodes.iter().rev()) {
+        let client = &mut node.client().unwrap();
+        let [append, get] = [APPEND, GET].map(|it| ask(client, &["SCRIPT", "LOAD", it]));
+        play(client, "FLUSHALL → OK\nSCRIPT FLUSH → OK");
+
+        let pipeline: [Vec<&str>; 6] = [
+            vec!["EVAL", APPEND, "1", "a"],
+            vec!["EVALSHA", &append, "1", "b"],
+            vec!["APPEND", "b", "y"],
+            vec!["EVALSHA", &append, "1", "b"],
+            vec!["EVALSHA", &append, "2", "c", "a"],
+            vec!["GET", "b"],
+        ];
+        assert_eq!(flat(&Reply::Array(client.pipeline(&pipeline).unwrap())), "1 1 2 3 1 xyx");
+        play(client, "MULTI → OK\nAPPEND d y → QUEUED");
+        play(client, &format!("EVALSHA {append} 1 d → QUEUED\nEXEC → 1 2"));
+
+        // Each shard now has its own copy.
+        let commits = node.number("cross_shard_commits");
+        play(client, &format!("EVALSHA {append} 1 d → 3"));
+        assert_eq!(node.number("cross_shard_commits"), commits);
+
+        assert_eq!(flat(&other.ask(&["EVAL", GET, "1", "a"])), "x");
+        play(client, &format!("EVALSHA_RO {get} 1 b → xyx\nSCRIPT FLUSH → OK"));
+        play(client, &format!("EVALSHA_RO {get} 1 b → NOSCRIPT\nEVALSHA {append} 1 d → NOSCRIPT"));
+
+        play(client, "MULTI → OK");
+        assert_eq!(eval(client, APPEND, &["a"]), "QUEUED");
+        play(client, &format!("EVALSHA {append} 1 b → QUEUED\nEXEC → 2 4"));
+    }
+}
+
 fn check_forms(client: &mut Client) {
     let digest = ask(client, &["EVAL", "return redis.sha1hex(ARGV[1])", "0", TRANSFER]);
     let by_digest = ["EVALSHA", &digest, "2", "a", "b"];
@@ -163,17 +200,37 @@ fn a_cross_shard_script_obeys_limits_and_permissions() {
     assert_has(node.say("ACL LOG"), "context lua object d");
 }
 
-/// Runs a script, and returns its reply and the number of log entries that all shards have applied meanwhile.
+/// The number of log entries that all shards have applied.
+fn applied_entries(node: &Node) -> f64 {
+    let mut answer = ureq::get(url_at(node.port, "/metrics")).call().unwrap();
+    let text = answer.body_mut().read_to_string().unwrap();
+    let lines = text.lines().filter(|line| line.starts_with("talus_shard_applied_index{"));
+    let sum: f64 = lines.map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap()).sum();
+    assert!(sum > 0.0);
+    sum
+}
+
+/// Runs a script, and returns its reply and the number of log entries applied meanwhile.
 fn eval_counting_entries(node: &Node, script: &str, keys: &[&str]) -> (String, f64) {
-    let entries = || -> f64 {
-        let mut answer = ureq::get(url_at(node.port, "/metrics")).call().unwrap();
-        let text = answer.body_mut().read_to_string().unwrap();
-        let lines = text.lines().filter(|line| line.starts_with("talus_shard_applied_index{"));
-        lines.map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap()).sum()
-    };
-    let before = entries();
-    assert!(before > 0.0);
-    (eval(&mut node.client().unwrap(), script, keys), entries() - before)
+    let before = applied_entries(node);
+    (eval(&mut node.client().unwrap(), script, keys), applied_entries(node) - before)
+}
+
+#[test]
+fn many_moves_in_one_transaction_need_few_log_entries() {
+    let cluster = four_shards();
+    let node = &cluster.nodes[0];
+    let jobs = Vec::from_iter((0..300).map(|number| format!("job{number}"))).join(" ");
+    assert_eq!(node.say(&format!("RPUSH a {jobs}")), "300");
+    let mut client = node.client().unwrap();
+    play(&mut client, "MULTI → OK");
+    play(&mut client, &"LMOVE a b LEFT RIGHT → QUEUED\n".repeat(300));
+    play(&mut client, "LLEN a → QUEUED");
+    let before = applied_entries(node);
+    assert_eq!(ask(&mut client, &["EXEC"]), format!("{jobs} 0"));
+    let entries = applied_entries(node) - before;
+    assert!(entries < 300.0, "{entries} entries");
+    assert_eq!(node.say("LRANGE b 0 -1"), jobs);
 }
 
 #[test]

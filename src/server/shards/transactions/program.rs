@@ -13,6 +13,9 @@ use talus_commands::Command;
 use talus_commands::spanning::{self, Cluster, Continuation, Failure, Part, Round, Then};
 use talus_replication::transaction::{Key, Step, errors};
 
+/// Later rounds are previewed, because each real one takes a commit and replays the earlier writes to its keys.
+const ROUNDS_BEFORE_PREVIEWS: usize = 8;
+
 /// Runs all of the attempt's item. It may commit.
 pub(super) async fn execute(attempt: &mut Attempt<'_>) -> Result<Reply, Stop> {
     let item = attempt.item;
@@ -93,6 +96,7 @@ struct Program<'c> {
     replies: Vec<Reply>,
     /// Set if a write command ended without a write step: whether any such command is denied on OOM.
     skipped_write: Option<bool>,
+    rounds: usize,
 }
 
 impl Program<'_> {
@@ -126,6 +130,10 @@ impl Program<'_> {
     async fn flush(&mut self, attempt: &mut Attempt<'_>) -> Result<Vec<Reply>, Stop> {
         let mut steps = std::mem::take(&mut self.steps);
         let count = steps.len();
+        if self.rounds == ROUNDS_BEFORE_PREVIEWS {
+            attempt.allow_previews();
+        }
+        self.rounds += 1;
         steps.extend(locks(attempt, std::mem::take(&mut self.unlocked)));
         let mut replies = if steps.is_empty() { Vec::new() } else { attempt.run(steps).await? };
         replies.truncate(count);
