@@ -86,7 +86,7 @@ if {[info exists ::env(WITHOUT_HASH_TAGS)]} {
         if {![string match tests/unit/* $path]} {return [uplevel 1 [list source_unchanged {*}$args]]}
         set file [open $path]
         set code [try {read $file} finally {close $file}]
-        uplevel 1 [string map [list "{t}" ":t"] $code]
+        uplevel 1 [string map [list "{t}" "-t-"] $code]
     }
 }
 
