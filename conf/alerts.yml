@@ -189,7 +189,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "A cross-shard commit on {{ $labels.instance }} differed from its prepared result."
-          mend: "Compare the replicas with `talus cluster digest`, and report this bug with the node's log."
+          mend: "Compare the replicas with `talus cluster verify`, and report this bug with the node's log."
 
       - alert: TalusCertificateExpires
         expr: talus_certificate_expiring == 1
