@@ -500,7 +500,11 @@ fn play_suite(args: &Suite, stop: &AtomicBool) -> Result<Verdict, String> {
     };
     let configs = jobs.iter().enumerate().map(|(number, job)| suite::configure(&base, job, number));
     let at_once = args.jobs.map_or(if is_smoke { suite::SMOKE_AT_ONCE } else { 1 }, usize::from);
-    let lines = suite::play_side_by_side(&configs.collect::<Vec<_>>(), at_once, stop);
+    // A cross-shard run needs more than one core, so by default it runs alone.
+    let (alone, concurrent): (Vec<_>, Vec<_>) =
+        configs.partition(|config| args.jobs.is_none() && config.workload.spans_shards());
+    let mut lines = suite::play_side_by_side(&concurrent, at_once, stop);
+    lines.extend(suite::play_side_by_side(&alone, 1, stop));
     tell::out(account::summary(&lines));
     Ok(suite::worst(&lines).max(tested))
 }

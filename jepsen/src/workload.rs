@@ -283,7 +283,8 @@ impl Row {
     }
 
     /// Whether its requests span shards, which needs feature level 5.
-    pub(crate) fn spans_shards(&self) -> bool {
+    #[doc(hidden)]
+    pub fn spans_shards(&self) -> bool {
         self.name.ends_with("-cross")
     }
 
