@@ -5,7 +5,7 @@
 //!
 //! Invariants
 //! * The commit is sent only after all fragments are applied, so every earlier failure is definite.
-//! * At most [`WINDOW`] fragments of an item are encoded at a time.
+//! * At most `WINDOW` fragments of an item are encoded at a time.
 
 use std::collections::VecDeque;
 use std::iter::{from_fn, once};
