@@ -180,7 +180,7 @@ struct Tabulate {
 
 #[derive(Clone, Copy, ValueEnum)]
 enum Which {
-    /// Three minutes, with the self-test
+    /// Five minutes, with the self-test
     Smoke,
     /// Some two hours, with runs of etcd, which keeps its promise, and Sentinel, which does not
     Full,
@@ -500,9 +500,9 @@ fn play_suite(args: &Suite, stop: &AtomicBool) -> Result<Verdict, String> {
     };
     let configs = jobs.iter().enumerate().map(|(number, job)| suite::configure(&base, job, number));
     let at_once = args.jobs.map_or(if is_smoke { suite::SMOKE_AT_ONCE } else { 1 }, usize::from);
-    // A cross-shard run needs more than one core, so by default it runs alone.
+    // A sharded run can use both cores and make the others miss their availability deadlines.
     let (alone, concurrent): (Vec<_>, Vec<_>) =
-        configs.partition(|config| args.jobs.is_none() && config.workload.spans_shards());
+        configs.partition(|config| is_smoke && args.jobs.is_none() && config.shards > 1);
     let mut lines = suite::play_side_by_side(&concurrent, at_once, stop);
     lines.extend(suite::play_side_by_side(&alone, 1, stop));
     tell::out(account::summary(&lines));

@@ -283,8 +283,7 @@ impl Row {
     }
 
     /// Whether its requests span shards, which needs feature level 5.
-    #[doc(hidden)]
-    pub fn spans_shards(&self) -> bool {
+    pub(crate) fn spans_shards(&self) -> bool {
         self.name.ends_with("-cross")
     }
 

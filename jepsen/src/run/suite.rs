@@ -64,7 +64,7 @@ const fn live(
 /// So many runs of the smoke suite go side by side: they mostly wait, and leave two cores half idle.
 pub const SMOKE_AT_ONCE: usize = 3;
 
-/// About two and a half minutes on two cores.
+/// About five minutes on two cores.
 pub const SMOKE: &[Job] = &[
     job("append", &[], 3, 15),
     job("append", &["kill"], 3, 20),
